@@ -1,7 +1,7 @@
 """Prepares message bodies for tests that store messages without a delivery."""
 
 from sora.core.ids import AccountId
-from sora.mail.append import Appender
+from sora.mail.storing.append import Appender
 from sora.storage.interfaces.model import NewBody
 
 

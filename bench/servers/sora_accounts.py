@@ -11,7 +11,7 @@ from pathlib import Path
 
 from bench.servers.server import FILTER_SCRIPT, PASSWORD, make_address
 from sora.admin.invocation import CommandStorage, Invocation
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.protocols.sasl.passwords import hash_password
 
 

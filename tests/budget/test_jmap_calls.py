@@ -13,10 +13,10 @@ from sora.config.sharing import SharedMailboxesSection
 from sora.core.quota import QuotaLimits
 from sora.core.rights import ALL_RIGHTS, RightsEdit
 from sora.mail.emails.account_view_cache import AccountViewCache
-from sora.mail.part_reader import run_at_once
+from sora.mail.mailbox.shared_store import NamespacedStore
 from sora.mail.quota import QuotaUseCases
-from sora.mail.shared_store import NamespacedStore
-from sora.mail.uploaded_blobs import BlobKeeper
+from sora.mail.reading.part_reader import run_at_once
+from sora.mail.storing.uploaded_blobs import BlobKeeper
 from sora.protocols.jmap.requests import JmapRequest, MethodCall
 from sora.servers.jmap.context import JmapContext, JmapServices
 from sora.servers.jmap.runner import MethodRunner

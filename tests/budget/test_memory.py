@@ -20,8 +20,8 @@ from twisted.trial import unittest
 
 from sora.core.ids import AccountId, MailboxId, ModSeq, Uid
 from sora.core.mailbox.view import SessionView
-from sora.mail.fetch_item_cache import FetchItemCache
-from sora.mail.mailbox_state_cache import MailboxStateCache
+from sora.mail.reading.fetch_item_cache import FetchItemCache
+from sora.mail.selected.mailbox_state_cache import MailboxStateCache
 from sora.net.lean_transport import LeanConnection
 from sora.net.timer_wheel import TimerWheel
 from sora.servers.imap.fetch_items import format_flags_column

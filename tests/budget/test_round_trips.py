@@ -8,7 +8,7 @@ from twisted.internet.task import Clock
 
 from sora.core import limits
 from sora.jobs.text_index import TextIndexer
-from sora.mail.body_reader import CachedBodyReader
+from sora.mail.reading.body_reader import CachedBodyReader
 from sora.storage.interfaces.model import MailboxByName, NewMailbox, NewMessage
 from tests.budget.counting import MESSAGES, PASSWORD, USER, Client, CountedTests
 from tests.dialogs.connections import TcpClient

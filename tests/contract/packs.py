@@ -9,7 +9,7 @@ from sora.core.errors import Corrupt
 from sora.core.ids import BodyId
 from sora.jobs.collect import Collector
 from sora.jobs.packing import BodyPacker
-from sora.mail.body_reader import CachedBodyReader
+from sora.mail.reading.body_reader import CachedBodyReader
 from sora.recovery.storage_check import StorageCheck
 from sora.storage.interfaces.model import BodyRef, ClaimedUpload, FetchWant, NewMailbox
 from sora.storage.packing import PackingObjectStore

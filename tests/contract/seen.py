@@ -14,9 +14,9 @@ from sora.core.flags import ANSWERED, DELETED, FLAGGED, SEEN, FlagChangeMode
 from sora.core.ids import AccountId, MailboxId, ModSeq, Uid
 from sora.core.limits import KEYWORDS_PER_MESSAGE_MAX
 from sora.core.rights import RightsEdit, parse_rights
-from sora.mail.mailbox_state_cache import MailboxStateCache, OpenMailbox
-from sora.mail.message_changer import MessageChanger
-from sora.mail.sharing import MailboxSharing
+from sora.mail.mailbox.sharing import MailboxSharing
+from sora.mail.selected.mailbox_state_cache import MailboxStateCache, OpenMailbox
+from sora.mail.selected.message_changer import MessageChanger
 from sora.storage.interfaces.model import (
     FlagChange,
     MailboxByName,

@@ -15,9 +15,9 @@ from sora.core.signatures import build_segment
 from sora.core.text import fold_text
 from sora.core.uidset import UidSet
 from sora.jobs.text_index import TextIndexer
-from sora.mail.mailbox_state_cache import MailboxStateCache
 from sora.mail.searching.indexed import IndexedTextSearch
 from sora.mail.searching.searcher import Searcher
+from sora.mail.selected.mailbox_state_cache import MailboxStateCache
 from tests.contract.base import StoreContract
 from tests.contract.mail import message, new_body, new_message
 from tests.memory.store import MemoryObjects, UncachedBodyReader

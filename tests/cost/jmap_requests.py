@@ -23,7 +23,7 @@ from twisted.python.failure import Failure
 from sora import aio
 from sora.core.limits import PARSED_INLINE_MAX
 from sora.core.mailbox.version import ID_MAX, KnownRange, MailboxPosition
-from sora.mail.part_reader import is_intricate
+from sora.mail.reading.part_reader import is_intricate
 from sora.protocols.jmap.arguments import _find_arguments, read_boolean, read_id, read_integer, read_unsigned
 from sora.protocols.jmap.limits import JmapLimits
 from sora.protocols.jmap.states import KnownMailbox, write_email_state, write_mailbox_state

@@ -19,8 +19,8 @@ from sora.auth.sign_in_gate import SignInGate
 from sora.auth.throttle import SignInThrottle
 from sora.auth.tokens import RequiredClaims, SignedTokenVerifier
 from sora.mail.filtering.compiled_scripts import ScriptPrograms, ScriptUseCases
-from sora.mail.mailbox_state_cache import MailboxStateCache
-from sora.mail.maildrop import Maildrops
+from sora.mail.selected.mailbox_state_cache import MailboxStateCache
+from sora.mail.selected.maildrop import Maildrops
 from sora.protocols.sasl.scram import DEFAULT_ITERATIONS
 from sora.servers.managesieve import ManageSieveFactory, ManageSieveServices
 from sora.servers.pop3 import Pop3Factory, Pop3Services

@@ -2,7 +2,7 @@
 
 from twisted.trial import unittest
 
-from sora.mail.fetch_item_cache import FlagAnswerCache
+from sora.mail.reading.fetch_item_cache import FlagAnswerCache
 from sora.servers.imap import fetch, fetch_columns
 from tests.dialogs.test_views import Sessions, TrackingClient
 from tests.dialogs.world import MemoryDialogServer

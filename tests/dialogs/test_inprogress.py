@@ -7,8 +7,8 @@ from twisted.internet.defer import Deferred
 from twisted.trial import unittest
 
 from sora.core import limits
-from sora.mail.message_changer import MessageChanger
 from sora.mail.searching.searcher import Searcher
+from sora.mail.selected.message_changer import MessageChanger
 from sora.servers.imap.session import ImapSession
 from tests.dialogs.connections import MemoryClient
 from tests.dialogs.script import Account, Dialog, make_numbered_message

@@ -8,7 +8,7 @@ from twisted.trial import unittest
 from sora.core import limits
 from sora.core.errors import DatabaseUnavailable
 from sora.core.events import FeedLost
-from sora.mail.mailboxes import MailboxUseCases
+from sora.mail.mailbox.mailboxes import MailboxUseCases
 from tests.dialogs.connections import MemoryClient
 from tests.dialogs.script import Account, Dialog
 from tests.dialogs.world import MemoryDialogServer

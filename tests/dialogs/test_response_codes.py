@@ -7,7 +7,7 @@ from twisted.internet.defer import fail
 from twisted.trial import unittest
 
 from sora.core.errors import BodyUnavailable, Busy, CommitUnknown, Corrupt, DatabaseUnavailable
-from sora.mail.mailboxes import MailboxUseCases
+from sora.mail.mailbox.mailboxes import MailboxUseCases
 from sora.storage.interfaces.model import BodyRef
 from tests.dialogs.world import MemoryDialogServer
 from tests.memory.store import UncachedBodyReader

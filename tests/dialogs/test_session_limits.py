@@ -6,7 +6,7 @@ from typing import Any
 from twisted.trial import unittest
 
 from sora.core import limits
-from sora.mail.message_reader import MessageReader
+from sora.mail.reading.message_reader import MessageReader
 from sora.servers.imap import search_contexts
 from tests.dialogs.world import MemoryDialogServer
 from tests.property import bytes_kept

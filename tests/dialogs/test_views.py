@@ -6,8 +6,8 @@ import re
 from twisted.trial import unittest
 
 from sora.core.flags import SEEN, FlagChangeMode
-from sora.mail.mailbox_state_cache import MailboxStateCache
-from sora.mail.message_changer import MessageChanger
+from sora.mail.selected.mailbox_state_cache import MailboxStateCache
+from sora.mail.selected.message_changer import MessageChanger
 from sora.storage.interfaces.model import Actor, FlagChange, NewMessage
 from tests.dialogs.connections import MemoryClient
 from tests.dialogs.script import Account, Dialog, make_numbered_message

@@ -19,28 +19,28 @@ from sora.config.sharing import SharedMailboxesSection
 from sora.core import flags, limits
 from sora.core.ids import AccountId, MailboxId
 from sora.jobs.mailbox_events import EventRunner
-from sora.mail.append import Appender
 from sora.mail.delivery.deliver import Deliverer
-from sora.mail.event_recorder import MailboxEventRecorder
 from sora.mail.filtering.compiled_scripts import ScriptPrograms
 from sora.mail.filtering.event_filing import EventScriptRunner
 from sora.mail.filtering.filing import MessageFiler
 from sora.mail.filtering.redirects import RedirectRules
 from sora.mail.filtering.script_facts import ScriptFacts, SpamVerdictReader
 from sora.mail.filtering.script_outcome import ScriptOutcomes
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
-from sora.mail.mailbox_state_cache import READ_EARLY_MAX, MailboxStateCache
-from sora.mail.mailboxes import MailboxUseCases
-from sora.mail.message_changer import MessageChanger
-from sora.mail.message_reader import MessageReader
-from sora.mail.metadata import MetadataUseCases
-from sora.mail.part_reader import run_at_once
+from sora.mail.mailbox.event_recorder import MailboxEventRecorder
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailboxes import MailboxUseCases
+from sora.mail.mailbox.metadata import MetadataUseCases
+from sora.mail.mailbox.shared_store import NamespacedStore
+from sora.mail.mailbox.sharing import DeletedMailView
 from sora.mail.quota import QuotaUseCases, QuotaWatch
+from sora.mail.reading.message_reader import MessageReader
+from sora.mail.reading.part_reader import run_at_once
 from sora.mail.searching.indexed import IndexedTextSearch
 from sora.mail.searching.order import MessageOrders
 from sora.mail.searching.searcher import Searcher
-from sora.mail.shared_store import NamespacedStore
-from sora.mail.sharing import DeletedMailView
+from sora.mail.selected.mailbox_state_cache import READ_EARLY_MAX, MailboxStateCache
+from sora.mail.selected.message_changer import MessageChanger
+from sora.mail.storing.append import Appender
 from sora.net.connection_limits import ConnectionLimits
 from sora.net.timer_wheel import TimerWheel
 from sora.net.tls import ServerCertificates

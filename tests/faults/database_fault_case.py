@@ -6,7 +6,7 @@ from typing import Any
 from twisted.internet import reactor
 
 from sora.app.single_process import SingleProcessServer
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.postgres.store import PostgresStore
 from tests.faults.clients import ImapClientSession, LmtpClientSession, open_imap, open_lmtp
 from tests.faults.faulty_proxy import HOST, Direction, FaultAction, FaultyProxy, PostgresFraming, ProxyFault

@@ -18,7 +18,7 @@ from twisted.internet.threads import deferToThread
 
 from sora import aio
 from sora.embedded.postgres import find_running_server
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.protocols.sasl.passwords import hash_password
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.store import PostgresStore

@@ -259,7 +259,7 @@ def main(words: list[str]) -> None:
     module, seed = load(options.built), options.seed
     import sora.core.mailbox.threads
     import sora.core.signatures
-    import sora.mail.part_reader
+    import sora.mail.reading.part_reader
     import sora.mime.describe
     import sora.protocols.lmtp.framer  # noqa: F401  the modules with compiled functions
 

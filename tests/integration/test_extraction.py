@@ -17,9 +17,9 @@ from sora.extraction import process
 from sora.extraction.documents import load_reader
 from sora.extraction.launcher import ExtractionUnavailable, extract_document
 from sora.extraction.outcome import ExtractionOutcome, FileSkipped
-from sora.mail import attachment_reader
-from sora.mail.attachment_reader import AttachmentReader
-from sora.mail.part_reader import run_at_once
+from sora.mail.reading.part_reader import run_at_once
+from sora.mail.texts import attachment_reader
+from sora.mail.texts.attachment_reader import AttachmentReader
 from sora.mime import attached_files
 from sora.protocols.jmap.file_snippets import show_file_matches
 from sora.storage.attachment_texts import find_matching_parts

@@ -7,7 +7,7 @@ from twisted.internet.defer import Deferred, fail
 
 from sora.core.errors import Busy, CommitUnknown, DatabaseUnavailable
 from sora.core.flags import join_flags
-from sora.mail.body_reader import CachedBodyReader
+from sora.mail.reading.body_reader import CachedBodyReader
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.model import FetchWant
 from tests.dialogs.connections import MemoryClient, TcpClient

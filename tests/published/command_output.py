@@ -20,7 +20,7 @@ from sora.auth.throttle import ThrottledParty
 from sora.core.quota import QuotaUsage
 from sora.directory.sync import DirectorySyncReport
 from sora.mail.account_report import AccountReport
-from sora.mail.recovery import RestoredPart
+from sora.mail.mailbox.recovery import RestoredPart
 from sora.recovery.import_report import RebuildTotals
 from sora.recovery.restore.from_backup import BackupCheckResult
 from sora.recovery.restore.mail_restore import AccountRestoreResult

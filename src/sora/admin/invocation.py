@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from sora.aio import Reactor
     from sora.config.model import Configuration
     from sora.directory.user_directory import UserDirectory
-    from sora.mail.body_reader import CachedBodyReader
+    from sora.mail.reading.body_reader import CachedBodyReader
     from sora.storage.interfaces.journal import JournalRecord
     from sora.storage.interfaces.mail_store import MailStore
     from sora.storage.interfaces.objects import PackStore

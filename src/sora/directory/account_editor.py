@@ -11,7 +11,7 @@ from sora.core.ids import AccountId
 from sora.directory.people import DirectoryPerson
 from sora.directory.sync_plan import choose_primary, is_absent, make_applied_values
 from sora.mail.address_directory import assign_addresses
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus
 from sora.storage.interfaces.directory_links import AppliedValues, CellLinks, DirectoryLinkStore, LinkedAccount
 from sora.storage.interfaces.mail_store import MailStore

@@ -16,8 +16,8 @@ from sora.extraction.outcome import ExtractionOutcome
 from sora.jobs.item_guard import ObjectAccess
 from sora.jobs.text_packing import TextPacker
 from sora.jobs.worker import BackgroundWorker
-from sora.mail.attachment_reader import AttachmentReader
-from sora.mail.text_reader import TextReader
+from sora.mail.texts.attachment_reader import AttachmentReader
+from sora.mail.texts.text_reader import TextReader
 from sora.mime.description import VERSION
 from sora.observe import metrics
 from sora.storage.held_lease import HeldLease, hold_lease

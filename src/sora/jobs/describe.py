@@ -12,7 +12,7 @@ from sora.core.errors import BodyMissing, Corrupt
 from sora.core.ids import BodyId
 from sora.jobs.pacing import rest_after_work
 from sora.jobs.worker import BackgroundWorker
-from sora.mail.description_renewal import DescriptionRenewer
+from sora.mail.texts.description_renewal import DescriptionRenewer
 from sora.mime.description import VERSION
 from sora.observe import metrics
 from sora.storage.interfaces.descriptions import DescriptionStore

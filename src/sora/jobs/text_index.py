@@ -12,7 +12,7 @@ from sora.core.ids import MailboxId
 from sora.core.signatures import build_segment
 from sora.core.text import fold_for_reader, remove_unread
 from sora.jobs.worker import BackgroundWorker
-from sora.mail.part_reader import BackgroundRunner, run_at_once
+from sora.mail.reading.part_reader import BackgroundRunner, run_at_once
 from sora.storage.interfaces.text_index import IndexedText, TextIndexStore
 
 _INTERVAL: Final = 5.0

@@ -12,8 +12,8 @@ from sora.core.errors import BodyMissing, Corrupt
 from sora.core.ids import AccountId, BodyId
 from sora.jobs.item_guard import ObjectAccess
 from sora.jobs.worker import BackgroundWorker
-from sora.mail.message_reader import split_sizes
-from sora.mail.text_reader import TextReader
+from sora.mail.reading.message_reader import split_sizes
+from sora.mail.texts.text_reader import TextReader
 from sora.mime.description import VERSION
 from sora.observe import metrics
 from sora.storage.held_lease import hold_lease

@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred
 from sora import aio
 from sora.core.errors import Corrupt, Impossible, ObjectStoreUnavailable
 from sora.core.ids import AccountId, BodyId
-from sora.mail.append import make_object_key
+from sora.mail.storing.append import make_object_key
 from sora.recovery.catalogue import layout, remains
 from sora.recovery.journal.names import JOURNAL_PREFIX
 from sora.recovery.states import DatabaseState, explain_state, find_state

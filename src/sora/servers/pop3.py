@@ -12,7 +12,7 @@ from twisted.python.failure import Failure
 
 from sora import __version__, aio
 from sora.core.errors import AuthenticationFailed, AuthorizationFailed, Impossible, SoraError
-from sora.mail.maildrop import LISTING_MESSAGES_MAX, Maildrop, Maildrops
+from sora.mail.selected.maildrop import LISTING_MESSAGES_MAX, Maildrop, Maildrops
 from sora.net.client_connection import ClientConnection, ClientConnectionFactory
 from sora.net.connection_limits import CloseReason, ConnectionLimits
 from sora.net.pop3_connection import Pop3ConnectionBase

@@ -12,7 +12,7 @@ from sora.admin.migration.mail_files import import_run
 from sora.config.load import load_configuration
 from sora.core.flags import FLAGGED, SEEN
 from sora.mail.account_report import AccountReport
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.disk.object_store import DirectoryObjectStore
 from tests.integration.admin.dovecot_maildir import mail
 from tests.integration.admin.test_admin import USER, AdminCase

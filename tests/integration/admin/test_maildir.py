@@ -29,8 +29,8 @@ from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
 from sora.core.quota import QuotaLimits
 from sora.core.rights import RightsEdit, parse_rights
 from sora.mail.account_report import AccountReport
-from sora.mail.body_reader import CachedBodyReader
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.reading.body_reader import CachedBodyReader
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.model import Actor, FlagChange, MailboxRow, NewMailbox
 from tests.contract.mail import new_message

@@ -13,9 +13,9 @@ from sora.admin.migration.pull.remote import RemoteAccount
 from sora.config.load import parse_configuration
 from sora.config.secret import Secret
 from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
-from sora.mail import batches
 from sora.mail.account_report import AccountReport
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.storing import batches
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.model import FetchWant, FlagChange
 from tests.faults.environment import SKIP_LONG

@@ -17,7 +17,7 @@ from sora.config.load import parse_configuration
 from sora.config.secret import Secret
 from sora.core.flags import FLAGGED, SEEN
 from sora.mail.account_report import AccountReport
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.disk.object_store import DirectoryObjectStore
 from tests.faults.environment import SKIP_LONG
 from tests.integration.admin.test_maildir import OpenStores

@@ -7,9 +7,9 @@ from sora.config.storage import AttachmentsSection
 from sora.core import criteria as keys
 from sora.extraction.launcher import ExtractionUnavailable
 from sora.jobs.attachments import AttachmentExtractor
-from sora.mail import attachment_reader
-from sora.mail.body_reader import CachedBodyReader
-from sora.mail.part_reader import run_at_once
+from sora.mail.reading.body_reader import CachedBodyReader
+from sora.mail.reading.part_reader import run_at_once
+from sora.mail.texts import attachment_reader
 from sora.storage.attachment_texts import find_matching_parts
 from sora.storage.packing import PackingObjectStore
 from sora.storage.seal import KeyRing, SealedObjectStore

@@ -13,9 +13,9 @@ from twisted.logger import LogEvent, formatEvent, globalLogPublisher
 
 from sora.core.events import MailboxChanged
 from sora.core.flags import DELETED, SEEN, FlagChangeMode
-from sora.mail.body_reader import CachedBodyReader
-from sora.mail.mailbox_state_cache import MailboxStateCache
-from sora.mail.message_reader import MessageReader
+from sora.mail.reading.body_reader import CachedBodyReader
+from sora.mail.reading.message_reader import MessageReader
+from sora.mail.selected.mailbox_state_cache import MailboxStateCache
 from sora.storage.interfaces.model import Actor, FetchWant, FlagChange, NewMailbox
 from sora.storage.postgres.connection.server_checks import examine_read_endpoint
 from sora.storage.postgres.mail import replica

@@ -11,9 +11,9 @@ from sora.core.errors import MailboxExists
 from sora.core.events import FeedLost, get_account_feed_id
 from sora.core.flags import DELETED, SEEN, FlagChangeMode
 from sora.core.ids import AccountId, MailboxId
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
-from sora.mail.mailbox_state_cache import MailboxStateCache, OpenMailbox
-from sora.mail.message_changer import MessageChanger
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.selected.mailbox_state_cache import MailboxStateCache, OpenMailbox
+from sora.mail.selected.message_changer import MessageChanger
 from sora.storage.interfaces.model import Actor, FlagChange, MailboxByName, NewMailbox
 from sora.storage.interfaces.vacations import VacationRow
 from sora.storage.postgres.connection.change_page import ChangePage

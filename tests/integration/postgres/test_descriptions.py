@@ -10,8 +10,8 @@ from twisted.trial import unittest
 from sora.config.storage import DescriptionsSection
 from sora.core.ids import MailboxId
 from sora.jobs.describe import Describer
-from sora.mail.body_reader import CachedBodyReader
-from sora.mail.description_renewal import DescriptionRenewer
+from sora.mail.reading.body_reader import CachedBodyReader
+from sora.mail.texts.description_renewal import DescriptionRenewer
 from sora.storage.interfaces.model import FetchWant
 from sora.storage.postgres.schema import migrate
 from sora.storage.postgres.store import PostgresStore

@@ -10,10 +10,10 @@ from sora.app.processes.feed_listener import SharedFeedListener
 from sora.core.events import FeedLost, MailboxChanged, get_account_feed_id
 from sora.core.flags import SEEN, FlagChangeMode
 from sora.core.ids import AccountId, ModSeq
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
-from sora.mail.mailbox_state_cache import MailboxStateCache, OpenMailbox
-from sora.mail.message_changer import MessageChanger
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.mail.searching.shared_search_cache import SharedSearchCache
+from sora.mail.selected.mailbox_state_cache import MailboxStateCache, OpenMailbox
+from sora.mail.selected.message_changer import MessageChanger
 from sora.storage.interfaces.model import FlagChange, MailboxByName, NewMailbox
 from sora.storage.postgres.connection.change_page import ChangePage, create_page
 from sora.storage.postgres.feed.forwarded_feed import ForwardedFeed

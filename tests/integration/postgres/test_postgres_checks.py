@@ -6,7 +6,7 @@ from twisted.trial import unittest
 
 from sora.core.errors import ConfigurationInvalid
 from sora.core.ids import BodyId
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.interfaces.checks import CheckFinding
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.postgres.connection import server_checks

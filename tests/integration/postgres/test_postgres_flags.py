@@ -14,7 +14,7 @@ from sora.core.errors import LimitReached, NoSuchMailbox
 from sora.core.events import MailboxChanged
 from sora.core.flags import ANSWERED, DELETED, FLAGGED, SEEN, FlagChangeMode
 from sora.core.ids import MailboxId, ModSeq
-from sora.mail.mailbox_state_cache import MailboxStateCache
+from sora.mail.selected.mailbox_state_cache import MailboxStateCache
 from sora.storage.interfaces.model import Actor, FlagChange, NewMailbox, StoredFlags
 from sora.storage.postgres.mail.flags import BATCH_MAX, BULK_MIN, IN_FLIGHT_MAX
 from sora.storage.postgres.sql_store import StoragePolicy

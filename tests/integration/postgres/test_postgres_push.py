@@ -3,7 +3,7 @@
 import attrs
 
 from sora.core.ids import AccountId
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.interfaces.credentials import NewCredential
 from sora.storage.interfaces.push_subscriptions import SubscriptionOwner
 from sora.storage.interfaces.second_factors import FactorKind, NewFactor

@@ -1,7 +1,7 @@
 """Links of conversations are deleted when their messages are gone."""
 
 from sora.mail.emails.thread_linking import ThreadLinker
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from tests.contract.thread_links import make_parsed_message
 from tests.integration.database import DatabaseTests
 

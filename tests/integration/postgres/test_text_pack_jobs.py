@@ -11,9 +11,9 @@ from sora.core.errors import LimitReached, ObjectStoreUnavailable
 from sora.core.flags import DELETED, FlagChangeMode
 from sora.jobs import text_packing
 from sora.jobs.text_packing import TextPacker
-from sora.mail import text_reader
-from sora.mail.body_reader import CachedBodyReader
-from sora.mail.text_reader import TextReader
+from sora.mail.reading.body_reader import CachedBodyReader
+from sora.mail.texts import text_reader
+from sora.mail.texts.text_reader import TextReader
 from sora.mime.describe import make_description
 from sora.storage.disk.text_cache import TextCache
 from sora.storage.interfaces.model import FetchWant

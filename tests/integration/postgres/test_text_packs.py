@@ -18,8 +18,8 @@ from sora.core.flags import DELETED, FlagChangeMode
 from sora.core.ids import MailboxId, Uid
 from sora.jobs import text_packing
 from sora.jobs.text_packing import TextPacker
-from sora.mail.body_reader import CachedBodyReader
-from sora.mail.text_reader import TextReader
+from sora.mail.reading.body_reader import CachedBodyReader
+from sora.mail.texts.text_reader import TextReader
 from sora.mime.describe import make_description
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.disk.text_cache import TextCache

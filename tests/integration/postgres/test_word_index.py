@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred, fail
 from sora.core import limits
 from sora.core.criteria import SearchField, make_reader_criterion
 from sora.core.errors import LimitReached
-from sora.mail.part_reader import run_at_once
+from sora.mail.reading.part_reader import run_at_once
 from sora.mail.searching import in_packs
 from sora.mail.searching.in_packs import PackedTextSearch
 from sora.mail.searching.shared_search_cache import MailboxEdition

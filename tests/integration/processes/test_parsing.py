@@ -19,9 +19,9 @@ from sora.app.processes.parsing_pool import COPY_PIECE_MAX, IDLE_MAX, WAIT_MAX, 
 from sora.config.access import ParsingSection
 from sora.core.errors import Busy, TooCostly
 from sora.core.limits import PARSED_INLINE_MAX
-from sora.mail.append import describe_body
 from sora.mail.filtering.compiled_scripts import compile_outline, compile_source, run_scripts, strip_steps
 from sora.mail.filtering.script_facts import SpamVerdictReader
+from sora.mail.storing.append import describe_body
 from sora.observe import metrics
 from sora.observe.meters import read_value
 from sora.sieve.actions import FactsUnanswered, MailboxExistsFact

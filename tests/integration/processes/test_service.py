@@ -14,7 +14,7 @@ from sora.app.processes import memory_tuning
 from sora.app.single_process import SingleProcessServer
 from sora.config.load import parse_configuration
 from sora.core.errors import ConfigurationInvalid, DatabaseUnavailable
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.observe import metrics
 from sora.observe.meters import read_value
 from tests.integration.s3.s3_server import make_bucket

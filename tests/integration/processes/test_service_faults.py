@@ -7,7 +7,7 @@ from typing import Any
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.postgres.store import PostgresStore
 from tests.integration import database
 from tests.integration.serving import ANNA, PASSWORD_HASH, RunningServer, ServiceTests, fetched, in_thread, message

@@ -7,8 +7,8 @@ from twisted.internet.task import Clock
 
 from sora.core.rights import ALL_RIGHTS, RightsEdit
 from sora.mail.account_settings import read_scripts, read_settings
-from sora.mail.append import Appender
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.storing.append import Appender
 from sora.recovery.restore.account_restore import AccountRestore
 from sora.storage.interfaces.account_parts import AccountPart, PartFate
 from sora.storage.interfaces.contacts import AddressBookSettings, CardContent

@@ -8,10 +8,10 @@ from twisted.internet.defer import Deferred
 from sora.config.storage import UploaderSection
 from sora.core.errors import BodyUnavailable, Corrupt, ObjectStoreUnavailable
 from sora.jobs.upload import Uploader
-from sora.mail.append import Appender
-from sora.mail.body_reader import CachedBodyReader
 from sora.mail.delivery.deliver import Deliverer
 from sora.mail.filing_decision import DeliveryEnvelope, DeliveryOutcome
+from sora.mail.reading.body_reader import CachedBodyReader
+from sora.mail.storing.append import Appender
 from sora.storage.interfaces.model import FetchWant, InsertedMessage, NewMailbox
 from sora.storage.postgres.store import PostgresStore
 from tests.dialogs.world import InlineHashing

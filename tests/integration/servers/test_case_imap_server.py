@@ -8,8 +8,8 @@ from twisted.trial import unittest
 
 from sora.core import limits
 from sora.core.errors import DatabaseUnavailable, SoraError
-from sora.mail.body_reader import CachedBodyReader
-from sora.mail.message_reader import MessageReader
+from sora.mail.reading.body_reader import CachedBodyReader
+from sora.mail.reading.message_reader import MessageReader
 from sora.protocols.imap.framer import ImapCommandLine, ImapFramer
 from sora.protocols.lmtp.commands import LmtpCommandRefused, parse_command
 from tests.cpu_time import read_cpu_time

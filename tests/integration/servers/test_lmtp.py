@@ -15,9 +15,9 @@ from twisted.trial.unittest import TestCase
 
 from sora.core.errors import ConfigurationInvalid
 from sora.core.listening import TcpAddress, UnixAddress, parse_address
-from sora.mail.append import Appender
 from sora.mail.delivery.deliver import Deliverer
-from sora.mail.part_reader import run_at_once
+from sora.mail.reading.part_reader import run_at_once
+from sora.mail.storing.append import Appender
 from sora.net.connection_limits import ConnectionLimits
 from sora.net.listeners import ServerListener
 from sora.net.timer_wheel import TimerWheel

@@ -14,7 +14,7 @@ from typing import Any
 
 import jwt
 
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from tests.integration.serving import (
     ANNA,
     HOST,

@@ -37,7 +37,7 @@ from sora.directory.people import PasswordVerdict
 from sora.directory.sync import DirectorySync, DirectorySyncReport
 from sora.jobs.directory_sync import LEASE, DirectorySyncJob
 from sora.mail.address_directory import provide_account
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.observe import metrics
 from sora.protocols.sasl.passwords import generate_password
 from sora.servers.admin_api import accounts as account_operations

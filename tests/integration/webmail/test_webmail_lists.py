@@ -8,7 +8,7 @@ from email import message_from_bytes, policy
 from typing import Any
 from unittest import skipIf
 
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.protocols.jmap.limits import JmapLimits
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from tests.faults.environment import SKIP_LONG

@@ -5,7 +5,7 @@ from email import message_from_bytes, policy
 from typing import Any
 from unittest import skipIf
 
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from tests.faults.environment import SKIP_LONG
 from tests.integration.serving import ANNA, PASSWORD_HASH, fetched
 from tests.integration.webmail.test_webmail import ONE, make_message

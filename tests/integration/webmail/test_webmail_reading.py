@@ -1,6 +1,6 @@
 """Reading in the webmail page: conversations, attached messages, odd HTML, and several tabs and users."""
 
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from tests.integration.serving import ANNA, PASSWORD, PASSWORD_HASH
 from tests.integration.webmail.test_webmail import END_SIGN_IN, ONE, make_message
 from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser, write_import

@@ -19,7 +19,7 @@ from sora.admin.invocation import Invocation
 from sora.auth import new_password
 from sora.config.model import Configuration
 from sora.core.errors import DatabaseUnavailable, ObjectStoreUnavailable, StoreStaysAway
-from sora.mail.body_reader import CachedBodyReader
+from sora.mail.reading.body_reader import CachedBodyReader
 from sora.protocols.sasl.passwords import hash_password, verify_password
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.checks import CheckFinding, IdSlice

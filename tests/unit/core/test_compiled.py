@@ -9,7 +9,7 @@ from twisted.trial import unittest
 
 import sora.core.mailbox.threads
 import sora.core.signatures
-import sora.mail.part_reader
+import sora.mail.reading.part_reader
 import sora.mime.describe
 import sora.protocols.lmtp.framer  # noqa: F401  the modules with compiled functions
 from sora.core.compiled import IS_COMPILED, REFERENCES

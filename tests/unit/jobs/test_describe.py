@@ -11,8 +11,8 @@ from sora.config.storage import DescriptionsSection
 from sora.core.ids import BodyId
 from sora.jobs import describe as job
 from sora.jobs.describe import Describer
-from sora.mail.description_renewal import DescriptionRenewer
-from sora.mail.message_reader import split_sizes
+from sora.mail.reading.message_reader import split_sizes
+from sora.mail.texts.description_renewal import DescriptionRenewer
 from sora.mime.description import VERSION
 from sora.observe import metrics
 from sora.observe.meters import read_value
@@ -24,7 +24,7 @@ HTML = b"Content-Type: text/html\r\n\r\n<p>number %d</p>\r\n"
 
 
 class DescriberTests(unittest.SynchronousTestCase):
-    """jobs/describe.py and mail/description_renewal.py"""
+    """jobs/describe.py and mail/texts/description_renewal.py"""
 
     def setUp(self) -> None:
         self.patch(random, "random", lambda: 0.5)

@@ -7,8 +7,8 @@ from twisted.internet.task import Clock
 
 from sora.aio import start
 from sora.core.ids import MailboxId
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
-from sora.mail.mailbox_state_cache import MailboxStateCache
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.selected.mailbox_state_cache import MailboxStateCache
 from sora.storage.interfaces.model import Actor, MailboxRow
 from tests.contract.mail import new_message
 from tests.memory.store import MemoryObjects, MemoryStore, UncachedBodyReader

@@ -13,9 +13,9 @@ from sora.core.errors import DatabaseUnavailable
 from sora.core.flags import DELETED, FLAGGED, SEEN
 from sora.core.ids import AccountId
 from sora.core.rights import RightsEdit, parse_rights
-from sora.mail.append import Appender, DescribedBody, describe_body
 from sora.mail.filtering.compiled_scripts import NAME_MAX, validate_script_name
-from sora.mail.mailbox_rules import find_or_create_mailbox
+from sora.mail.mailbox.mailbox_rules import find_or_create_mailbox
+from sora.mail.storing.append import Appender, DescribedBody, describe_body
 from sora.recovery.errors import BackupFailed
 from sora.recovery.restore.account_restore import AccountRestore
 from sora.recovery.restore.mail_restore import AccountRestoreResult

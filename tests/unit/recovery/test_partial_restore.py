@@ -8,7 +8,7 @@ from twisted.trial import unittest
 from sora import aio
 from sora.core.flags import DELETED, FLAGGED, SEEN, FlagChangeMode
 from sora.core.rights import RightsEdit, parse_rights
-from sora.mail.append import Appender
+from sora.mail.storing.append import Appender
 from sora.recovery.errors import BackupFailed
 from sora.recovery.restore import mailbox_pairs
 from sora.recovery.restore.account_restore import AccountRestore, AccountWishes

@@ -20,9 +20,9 @@ from sora.core import limits
 from sora.core.errors import BodyUnavailable, CommitUnknown, DatabaseUnavailable
 from sora.core.flags import DELETED, FlagChangeMode
 from sora.core.ids import AccountId
-from sora.mail.body_reader import CachedBodyReader
-from sora.mail.mailbox_state_cache import MailboxStateCache
-from sora.mail.maildrop import AT_ONCE_MAX, DELETED_KEYWORD, Maildrops
+from sora.mail.reading.body_reader import CachedBodyReader
+from sora.mail.selected.mailbox_state_cache import MailboxStateCache
+from sora.mail.selected.maildrop import AT_ONCE_MAX, DELETED_KEYWORD, Maildrops
 from sora.net.connection_limits import ConnectionLimits
 from sora.net.timer_wheel import TimerWheel
 from sora.protocols.pop3.responses import stuff_dots

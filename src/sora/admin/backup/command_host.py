@@ -28,7 +28,7 @@ from sora.config.storage import EmbeddedSection
 from sora.core.ids import PermanentId
 from sora.embedded.lock import StateInUse
 from sora.mail.account_report import AccountReport
-from sora.mail.append import DescribedBody
+from sora.mail.storing.append import DescribedBody
 from sora.recovery.errors import BackupFailed
 from sora.recovery.import_report import RebuildSite
 from sora.storage.disk.file_threads import FileThreads

@@ -31,7 +31,7 @@ async def _plan_user(storage: CommandStorage, replace: bool, user: PasswdUser) -
 
 async def _import_user(storage: CommandStorage, replace: bool, user: PasswdUser) -> str | SkippedPasswdLine:
     """Create an account with its mailboxes in one step, or replace the password of an existing one if requested."""
-    from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+    from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 
     accounts = storage.store.accounts
     password: dict[str, Any] = {"scram": find_scram_keys(user.hash), "networks": user.networks}

@@ -21,7 +21,7 @@ from sora.admin.terminal import (
 )
 from sora.core.errors import MailboxNameInvalid, SoraError
 from sora.core.units import format_size
-from sora.mail.mailbox_rules import SPECIAL_USES, normalize_mailbox_name
+from sora.mail.mailbox.mailbox_rules import SPECIAL_USES, normalize_mailbox_name
 from sora.protocols.imap.mailbox_name import decode
 from sora.servers.admin_api.mailboxes import (
     Mailbox,

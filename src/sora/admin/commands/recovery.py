@@ -19,8 +19,8 @@ from sora.admin.terminal import (
 )
 from sora.core.errors import NoSuchMailbox
 from sora.core.units import format_duration
-from sora.mail.mailbox_rules import normalize_mailbox_name
-from sora.mail.recovery import RestoredPart
+from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name
+from sora.mail.mailbox.recovery import RestoredPart
 from sora.servers.admin_api.recovery import LISTED_MAX, list_deleted_mailboxes, list_deleted_messages, restore_mailbox
 from sora.servers.admin_api.recovery import restore_messages as restore_messages_
 from sora.servers.use_cases.recovery import DeletedMailbox, DeletedMessage, RestoredTree

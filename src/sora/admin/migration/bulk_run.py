@@ -20,8 +20,8 @@ from sora.config.host_resources import count_usable_processors
 from sora.config.model import Configuration
 from sora.core.errors import SoraError
 from sora.mail.account_report import AccountReport
-from sora.mail.append import Appender, DedupScope
-from sora.mail.importing import MailboxImporter
+from sora.mail.storing.append import Appender, DedupScope
+from sora.mail.storing.importing import MailboxImporter
 from sora.storage.disk.file_threads import FileThreads
 from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.mail_store import MailStore

@@ -9,7 +9,7 @@ from sora import aio
 from sora.app.wiring.storage import OpenStorage
 from sora.core.errors import BodyMissing, Corrupt
 from sora.jobs.packing import PACK_MIN, PACKED_MAX
-from sora.mail.append import make_object_key
+from sora.mail.storing.append import make_object_key
 from sora.storage.packs import PackMember, make_pack_key
 from sora.storage.postgres.moves.bodies import SourceBody, announce_objects
 

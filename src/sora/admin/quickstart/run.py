@@ -384,7 +384,7 @@ def _try_mail(invocation: Invocation, planned: QuickstartPlan, given: dict[str, 
     # These imports are slow, and a dry run does not need them.
     from twisted.internet.threads import deferToThread
 
-    from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+    from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 
     mail_site, auth = planned.site, planned.configuration.auth
     invocation.config, invocation.state = mail_site.config, mail_site.state

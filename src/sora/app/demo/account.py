@@ -12,7 +12,7 @@ from sora.config.model import Configuration
 from sora.core.errors import AccountExists
 from sora.core.ids import AccountId
 from sora.core.listening import TcpAddress
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.protocols.sasl.passwords import hash_password
 from sora.protocols.sasl.scram import make_stored_keys
 from sora.storage.interfaces.accounts import AccountStore

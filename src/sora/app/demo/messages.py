@@ -9,7 +9,7 @@ import attrs
 
 from sora.core.flags import SEEN
 from sora.core.ids import AccountId
-from sora.mail.append import describe_body, make_object_key
+from sora.mail.storing.append import describe_body, make_object_key
 from sora.storage.interfaces.mail_store import MessageStore
 from sora.storage.interfaces.model import MailboxByName, NewBody, NewMessage
 

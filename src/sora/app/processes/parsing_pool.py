@@ -36,7 +36,7 @@ from sora.app.processes.parsing_process import (
 )
 from sora.config.access import ParsingSection
 from sora.core.errors import Busy, TooCostly
-from sora.mail.part_reader import is_intricate
+from sora.mail.reading.part_reader import is_intricate
 from sora.observe import metrics
 from sora.storage.postgres.connection.change_page import create_memory
 

@@ -30,11 +30,11 @@ from sora.jobs.text_index import TextIndexer
 from sora.jobs.text_packing import TextPacker
 from sora.jobs.upload import Uploader
 from sora.jobs.worker import BackgroundWorker
-from sora.mail.attachment_reader import AttachmentReader
-from sora.mail.body_reader import CachedBodyReader
-from sora.mail.description_renewal import DescriptionRenewer
 from sora.mail.filtering.event_filing import EventScriptRunner
-from sora.mail.text_reader import TextReader
+from sora.mail.reading.body_reader import CachedBodyReader
+from sora.mail.texts.attachment_reader import AttachmentReader
+from sora.mail.texts.description_renewal import DescriptionRenewer
+from sora.mail.texts.text_reader import TextReader
 from sora.recovery.backup.loss_estimate import make_backup_setup, update_backup_lag
 from sora.recovery.journal.fence import JournalFence
 from sora.recovery.journal.keeper import JournalKeeper

@@ -7,8 +7,8 @@ from typing import Final
 from sora.config.filters import ExternalListSection, SieveSection
 from sora.core.errors import ConfigurationInvalid, MailboxNameInvalid
 from sora.mail.filtering.compiled_scripts import ScriptPrograms
-from sora.mail.mailbox_rules import normalize_mailbox_name
-from sora.mail.part_reader import BackgroundRunner, run_at_once
+from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name
+from sora.mail.reading.part_reader import BackgroundRunner, run_at_once
 from sora.protocols.imap import mailbox_name
 from sora.sieve import compile as sieve_compiler
 from sora.sieve.parse import ScriptInvalid

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from sora.aio import Reactor
     from sora.app.wiring.services import ProcessServices
     from sora.app.wiring.storage import OpenStorage
-    from sora.mail.part_reader import BackgroundRunner
+    from sora.mail.reading.part_reader import BackgroundRunner
     from sora.recovery.backup.loss_estimate import BackupSetup
     from sora.storage.interfaces.model import Actor
     from sora.storage.interfaces.schema import SchemaStatus

@@ -15,18 +15,18 @@ from sora.auth.sessions import TokenSigningKey
 from sora.config.model import Configuration
 from sora.core.ids import MailboxId
 from sora.mail.delivery.delivery_journal import DeliveryJournal
-from sora.mail.fetch_item_cache import FetchItemCache
-from sora.mail.mailbox_state_cache import MailboxStateCache
-from sora.mail.message_changer import MessageChanger
-from sora.mail.message_reader import MessageReader
 from sora.mail.outgoing_gate import OutgoingGate
-from sora.mail.part_reader import PartReader
 from sora.mail.quota import QuotaUseCases
+from sora.mail.reading.fetch_item_cache import FetchItemCache
+from sora.mail.reading.message_reader import MessageReader
+from sora.mail.reading.part_reader import PartReader
 from sora.mail.searching.in_packs import PackedTextSearch
 from sora.mail.searching.indexed import IndexedTextSearch
 from sora.mail.searching.order import MessageOrders
 from sora.mail.searching.searcher import Searcher
 from sora.mail.searching.shared_search_cache import SharedSearchCache
+from sora.mail.selected.mailbox_state_cache import MailboxStateCache
+from sora.mail.selected.message_changer import MessageChanger
 from sora.storage.interfaces.accounts import SenderLookup
 
 if TYPE_CHECKING:

@@ -39,8 +39,8 @@ from sora.core.listening import TcpAddress, parse_address
 from sora.mail.address_directory import AddressDirectory
 from sora.mail.delivery.recipient_admission import RecipientAdmission
 from sora.mail.delivery.recipient_lookup import resolve_recipients
-from sora.mail.mailboxes import MailboxUseCases
-from sora.mail.maildrop import Maildrops
+from sora.mail.mailbox.mailboxes import MailboxUseCases
+from sora.mail.selected.maildrop import Maildrops
 from sora.net.client_connection import ClientConnectionFactory
 from sora.observe.tenant_metrics import TENANTS, TenantMetricSettings
 from sora.protocols.imap import acl_parse

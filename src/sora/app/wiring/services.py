@@ -12,22 +12,22 @@ from sora.app.wiring.filters import ExternalLists, compile_server_scripts, decod
 from sora.app.wiring.forwards import make_forward_rules, make_member_cells
 from sora.app.wiring.storage import OpenStorage
 from sora.config.model import Configuration
-from sora.mail.append import Appender, DedupScope
 from sora.mail.delivery.deliver import DUPLICATE_WINDOW, Deliverer
 from sora.mail.delivery.delivery_journal import DeliveryJournal
 from sora.mail.delivery.forwards import ForwardRules
 from sora.mail.delivery.list_expansion import ForwardingServices
-from sora.mail.event_recorder import MailboxEventRecorder
 from sora.mail.filtering.compiled_scripts import ScriptUseCases
 from sora.mail.filtering.filing import MessageFiler
 from sora.mail.filtering.redirects import RedirectRules
 from sora.mail.filtering.script_facts import ScriptFacts, SpamVerdictReader
 from sora.mail.filtering.script_outcome import ScriptOutcomes
-from sora.mail.metadata import MetadataUseCases
-from sora.mail.part_reader import BackgroundRunner
+from sora.mail.mailbox.event_recorder import MailboxEventRecorder
+from sora.mail.mailbox.metadata import MetadataUseCases
+from sora.mail.mailbox.shared_store import NamespacedStore
+from sora.mail.mailbox.sharing import DeletedMailView
 from sora.mail.quota import QuotaWatch
-from sora.mail.shared_store import NamespacedStore
-from sora.mail.sharing import DeletedMailView
+from sora.mail.reading.part_reader import BackgroundRunner
+from sora.mail.storing.append import Appender, DedupScope
 from sora.sieve import compile as sieve_compiler
 from sora.storage.interfaces.mailbox_events import SCRIPT_ENTRY
 

@@ -28,8 +28,8 @@ from sora.app.wiring.state_directory import require_state
 from sora.config.model import Configuration
 from sora.core.errors import ConfigurationInvalid, DatabaseUnavailable, SoraError
 from sora.core.ids import MailboxId
-from sora.mail.body_reader import READ_TIME, READS_AT_ONCE, CachedBodyReader
-from sora.mail.text_reader import TextReader
+from sora.mail.reading.body_reader import READ_TIME, READS_AT_ONCE, CachedBodyReader
+from sora.mail.texts.text_reader import TextReader
 from sora.recovery.journal.fence import JournalFence
 from sora.recovery.state_gate import OtherCellGate, OwnDatabaseGate
 from sora.recovery.states import PAUSE_MAX, list_rehearsal_complaints

@@ -20,9 +20,9 @@ from sora.auth.throttle import ThrottleRules
 from sora.config.model import Configuration
 from sora.config.servers import AUTOCONFIG, HTTP_API, ServerSection
 from sora.mail.emails.account_view_cache import AccountViewCache
-from sora.mail.mailboxes import MailboxUseCases
-from sora.mail.recovery import MailRecovery
-from sora.mail.uploaded_blobs import BlobKeeper
+from sora.mail.mailbox.mailboxes import MailboxUseCases
+from sora.mail.mailbox.recovery import MailRecovery
+from sora.mail.storing.uploaded_blobs import BlobKeeper
 from sora.protocols.jmap.limits import JmapLimits
 from sora.relay.list_unsubscriber import ListUnsubscriber
 from sora.servers.http.autoconfig import SharedPortResponder

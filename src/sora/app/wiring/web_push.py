@@ -11,9 +11,9 @@ from sora.config.servers import USER_API
 from sora.core.ids import AccountId
 from sora.jobs.web_push import WebPushSender
 from sora.mail.emails.account_view_cache import AccountViewCache
-from sora.mail.mailbox_state_cache import MailboxStateCache
+from sora.mail.mailbox.sharing import MailboxSharing
 from sora.mail.quota import QuotaUseCases
-from sora.mail.sharing import MailboxSharing
+from sora.mail.selected.mailbox_state_cache import MailboxStateCache
 from sora.protocols.jmap.web_push import ApplicationServerKey, PushDestinations
 from sora.relay.push_service import PushServiceClient
 

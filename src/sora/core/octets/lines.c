@@ -1,7 +1,7 @@
 /* Functions that read whole messages before they are parsed. */
 #include "octets.h"
 
-/* See sora/mail/part_reader.py. */
+/* See sora/mail/reading/part_reader.py. */
 FUNCTION(call_count_costly_marks)
 {
     Span data;

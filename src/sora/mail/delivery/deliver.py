@@ -18,7 +18,6 @@ from sora.core.errors import (
     SoraError,
     Temporary,
 )
-from sora.mail.append import Appender
 from sora.mail.delivery.delivery_journal import DeliveryJournal
 from sora.mail.delivery.delivery_writer import DeliveryWriter
 from sora.mail.delivery.list_delivery import CopyMode, ListDelivery
@@ -35,6 +34,7 @@ from sora.mail.filing_decision import (
     decide_for_inbox,
 )
 from sora.mail.quota import QuotaWatch
+from sora.mail.storing.append import Appender
 from sora.observe import metrics
 from sora.storage.interfaces.accounts import AccountStore
 from sora.storage.interfaces.forwards import MemberCopy

@@ -16,15 +16,15 @@ from sora.core.errors import (
     Temporary,
 )
 from sora.core.mailbox.names import INBOX
-from sora.mail.append import DeliveryBodies
 from sora.mail.filing_decision import (
     DeliveryOutcome,
     DeliveryTarget,
     FilingDecision,
     HandledWithoutFiling,
 )
-from sora.mail.mailbox_rules import find_or_create_mailbox
+from sora.mail.mailbox.mailbox_rules import find_or_create_mailbox
 from sora.mail.quota import QuotaWatch
+from sora.mail.storing.append import DeliveryBodies
 from sora.storage.interfaces.mail_store import MailboxStore, MessageStore
 from sora.storage.interfaces.model import InsertedMessage, MailboxByName, NewMailbox, NewMessage
 from sora.storage.interfaces.outbox import NewOutgoing, OutgoingQueue

@@ -11,7 +11,6 @@ from sora.core.errors import (
     SoraError,
 )
 from sora.core.ids import AccountId
-from sora.mail.append import Appender, DeliveryBodies, DescribedBody
 from sora.mail.delivery.delivery_writer import DeliveryWriter
 from sora.mail.delivery.trace_header import ReceivedFieldWriter, write_trace_header
 from sora.mail.filing_decision import (
@@ -24,6 +23,7 @@ from sora.mail.filing_decision import (
     decide_for_mailbox,
 )
 from sora.mail.filtering.script_facts import make_remembered_key
+from sora.mail.storing.append import Appender, DeliveryBodies, DescribedBody
 from sora.storage.interfaces.model import NewMessage, RetryCheck
 from sora.storage.interfaces.outbox import NewOutgoing, OutgoingReason, RememberedKey
 

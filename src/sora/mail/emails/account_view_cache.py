@@ -20,8 +20,8 @@ from sora.mail.emails.email_columns import EmailColumns, make_no_columns
 from sora.mail.emails.mailbox_view import MailboxView, make_empty_version
 from sora.mail.emails.sliced_work import Pause
 from sora.mail.emails.thread_linking import ThreadLinker
-from sora.mail.mailbox_state_cache import MailboxStateCache
-from sora.mail.message_reader import MessageReader
+from sora.mail.reading.message_reader import MessageReader
+from sora.mail.selected.mailbox_state_cache import MailboxStateCache
 from sora.storage.interfaces.grants import MailboxShare
 from sora.storage.interfaces.mail_store import MailboxStore
 from sora.storage.interfaces.model import FetchWant, MailboxRow

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from sora.core.ids import MailboxId, ModSeq
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.email_plan import MessageAction, MessageOperation
-from sora.mail.shared_store import NamespacedStore
+from sora.mail.mailbox.shared_store import NamespacedStore
 from sora.storage.interfaces.model import FetchWant
 
 

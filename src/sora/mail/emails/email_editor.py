@@ -26,7 +26,7 @@ from sora.mail.emails.email_plan import EmailChange, MessageAction, MessageOpera
 from sora.mail.emails.email_transaction import EmailTransaction, EmailWritingServices, OutdatedEmails
 from sora.mail.emails.mailbox_view import EmailCopy, describe_situation
 from sora.mail.emails.sliced_work import Pause
-from sora.mail.sharing import DENIED_TEXT
+from sora.mail.mailbox.sharing import DENIED_TEXT
 
 _RIGHTS_TO_ADD: Final = frozenset("i")
 EMAILS_PER_TURN: Final = 100

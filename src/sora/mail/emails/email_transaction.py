@@ -18,10 +18,10 @@ from sora.core.ids import MailboxId
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.email_assumptions import PlanAssumptions
 from sora.mail.emails.email_plan import FlagEdit, MessageAction, MessageOperation, StatementKey
-from sora.mail.mailbox_state_cache import MailboxStateCache, OpenMailbox
-from sora.mail.message_changer import MessageChanger, make_seen_transfer
-from sora.mail.shared_store import NamespacedStore
-from sora.mail.sharing import DENIED_TEXT
+from sora.mail.mailbox.shared_store import NamespacedStore
+from sora.mail.mailbox.sharing import DENIED_TEXT
+from sora.mail.selected.mailbox_state_cache import MailboxStateCache, OpenMailbox
+from sora.mail.selected.message_changer import MessageChanger, make_seen_transfer
 from sora.storage.interfaces.model import Actor, FlagChange
 
 

@@ -11,9 +11,9 @@ from sora.core.ids import MailboxId, ModSeq
 from sora.core.mailbox.names import SEPARATOR
 from sora.core.rights import Rights, RightsEdit
 from sora.mail.emails.account_view import AccountView
-from sora.mail.mailbox_rules import validate_mailbox_name
-from sora.mail.mailboxes import MailboxUseCases
-from sora.mail.shared_store import NamespacedStore
+from sora.mail.mailbox.mailbox_rules import validate_mailbox_name
+from sora.mail.mailbox.mailboxes import MailboxUseCases
+from sora.mail.mailbox.shared_store import NamespacedStore
 from sora.storage.interfaces.model import Actor, MailboxRow
 
 T = TypeVar("T")

@@ -17,7 +17,7 @@ from sora.core.limits import SIEVE_INCLUDES_MAX
 from sora.core.text import normalize_text
 from sora.core.value import value
 from sora.mail.address_directory import find_own_addresses
-from sora.mail.part_reader import BackgroundRunner, run_at_once
+from sora.mail.reading.part_reader import BackgroundRunner, run_at_once
 from sora.sieve.check import ScriptChecker, ScriptReport
 from sora.sieve.compile import compile_script
 from sora.sieve.parse import ScriptInvalid, ScriptMistake

@@ -15,12 +15,12 @@ from sora.core import flags
 from sora.core.errors import BodyUnavailable, SoraError
 from sora.core.flags import FlagChangeMode
 from sora.core.mailbox.names import INBOX
-from sora.mail.append import Appender, DeliveryBodies, DescribedBody
 from sora.mail.filing_decision import ArrivalInfo, FiledCopy, FilingDecision, MessageEvent
 from sora.mail.filtering.compiled_scripts import ScriptChain
 from sora.mail.filtering.filing import MessageFiler
 from sora.mail.filtering.script_facts import make_remembered_key
-from sora.mail.message_reader import MessageReader, ReadMessage
+from sora.mail.reading.message_reader import MessageReader, ReadMessage
+from sora.mail.storing.append import Appender, DeliveryBodies, DescribedBody
 from sora.sieve.actions import Action, DiscardAction, FileAction, FilingPlace
 from sora.sieve.message import ScriptMessage, read_field_name
 from sora.sieve.run import ScriptResult

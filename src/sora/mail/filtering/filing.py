@@ -14,13 +14,13 @@ from sora.config.filters import SieveSection
 from sora.core.address import DETAIL_SEPARATOR, unquote_address
 from sora.core.errors import SoraError, TooCostly
 from sora.core.limits import PARSED_INLINE_MAX
-from sora.mail.append import DescribedBody
 from sora.mail.filing_decision import ArrivalInfo, FiledCopy, FilingDecision, MessageEvent, decide_for_mailbox
 from sora.mail.filtering.automatic_messages import add_vacation_reply
 from sora.mail.filtering.compiled_scripts import ScriptChain, ScriptPrograms, run_scripts, strip_steps
 from sora.mail.filtering.script_facts import ScriptFacts, SpamVerdictReader
 from sora.mail.filtering.script_outcome import ScriptOutcomes
-from sora.mail.part_reader import BackgroundRunner
+from sora.mail.reading.part_reader import BackgroundRunner
+from sora.mail.storing.append import DescribedBody
 from sora.observe.server_metrics import FAILURE, SCRIPTS_RUN, SUCCESS
 from sora.sieve.actions import Answer, FactsUnanswered, Question
 from sora.sieve.parse import BudgetExceeded, ScriptFailed

@@ -10,9 +10,9 @@ from sora.core.criteria import HeaderCriterion, SearchCriteria, loosen_criteria
 from sora.core.errors import NoSuchMailbox, NotPermitted
 from sora.core.ids import AccountId, MailboxId, Uid
 from sora.core.text import fold_text
-from sora.mail.mailbox_rules import normalize_mailbox_name
-from sora.mail.metadata import EntryInvalid, MetadataUseCases, parse_entry_name
-from sora.mail.sharing import MailboxSharing
+from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name
+from sora.mail.mailbox.metadata import EntryInvalid, MetadataUseCases, parse_entry_name
+from sora.mail.mailbox.sharing import MailboxSharing
 from sora.sieve import actions
 from sora.sieve.actions import Answer, Question
 from sora.sieve.match import LIST_PREFIX

@@ -16,7 +16,6 @@ from sora.core.mailbox.names import INBOX
 from sora.core.rights import ALL_RIGHTS, Rights, get_settable_flags
 from sora.core.text import normalize_text
 from sora.mail.address_directory import find_own_addresses
-from sora.mail.append import Appender, DescribedBody
 from sora.mail.filing_decision import ArrivalInfo, FiledCopy, FilingDecision, MessageToSend
 from sora.mail.filtering import automatic_messages
 from sora.mail.filtering.automatic_messages import (
@@ -37,9 +36,10 @@ from sora.mail.filtering.script_facts import (
     parse_mailbox_id,
     skip_name_decoding,
 )
-from sora.mail.mailbox_rules import find_or_create_mailbox, validate_mailbox_name
+from sora.mail.mailbox.mailbox_rules import find_or_create_mailbox, validate_mailbox_name
+from sora.mail.mailbox.sharing import MailboxSharing
 from sora.mail.outgoing_gate import is_from_account
-from sora.mail.sharing import MailboxSharing
+from sora.mail.storing.append import Appender, DescribedBody
 from sora.mime.compose import write_address_field
 from sora.mime.originators import (
     OriginatorsInvalid,

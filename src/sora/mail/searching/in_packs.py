@@ -19,9 +19,9 @@ from sora.core.bounded_cache import BoundedCache
 from sora.core.criteria import TextCriterion
 from sora.core.errors import Corrupt, LimitReached, ObjectStoreUnavailable, SoraError
 from sora.core.ids import MailboxId
-from sora.mail.part_reader import BackgroundRunner
+from sora.mail.reading.part_reader import BackgroundRunner
 from sora.mail.searching.shared_search_cache import MailboxEdition
-from sora.mail.text_reader import TextReader
+from sora.mail.texts.text_reader import TextReader
 from sora.storage.disk.text_cache import TextCache
 from sora.storage.interfaces.texts import TextGroup, TextPackObject, TextStore
 from sora.storage.packed_search import list_sections, make_reader_test

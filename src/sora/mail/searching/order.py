@@ -25,7 +25,7 @@ from sora.core.mailbox.threads import ThreadAlgorithm, ThreadColumns, ThreadFore
 from sora.core.mailbox.version import find_numbers
 from sora.core.ordering import Order, SortKey
 from sora.core.value import value
-from sora.mail.part_reader import BackgroundRunner, run_at_once
+from sora.mail.reading.part_reader import BackgroundRunner, run_at_once
 from sora.mail.searching.columns import SearchColumnCache, read_in_pairs
 from sora.mail.searching.shared_search_cache import SHARED_FROM, MailboxEdition, SharedSearchCache
 from sora.mime.references import is_reply

@@ -35,9 +35,8 @@ from sora.core.mailbox.view import AnnouncedMessages, SessionView
 from sora.core.text import fold_text, squeeze_spaces
 from sora.core.uidset import UidSet
 from sora.core.value import value
-from sora.mail.mailbox_state_cache import MailboxStateCache, OpenMailbox
-from sora.mail.message_reader import MessageReader, ReadMessage
-from sora.mail.part_reader import BackgroundRunner, run_at_once
+from sora.mail.reading.message_reader import MessageReader, ReadMessage
+from sora.mail.reading.part_reader import BackgroundRunner, run_at_once
 from sora.mail.searching import in_view
 from sora.mail.searching.answers import SearchAnswerCache, SearchQuestion, is_lasting
 from sora.mail.searching.columns import MatchMasks, SearchColumnCache, find_column_name
@@ -45,6 +44,7 @@ from sora.mail.searching.evaluate import MessageFacts, evaluate_criteria
 from sora.mail.searching.in_packs import PackedTextSearch, StepMatches
 from sora.mail.searching.indexed import IndexedTextSearch
 from sora.mail.searching.shared_search_cache import MailboxEdition, SharedSearchCache
+from sora.mail.selected.mailbox_state_cache import MailboxStateCache, OpenMailbox
 from sora.mime import headers, text
 from sora.mime.addresses import AddressList
 from sora.mime.dates import parse_date

@@ -12,7 +12,7 @@ from sora.core.password_marker import UNKNOWN_STAMP, make_marker
 from sora.mail import account_settings
 from sora.mail.account_report import AccountReport
 from sora.mail.account_settings import AccountSettings
-from sora.mail.batches import is_fatal
+from sora.mail.storing.batches import is_fatal
 from sora.recovery.catalogue.formats import CatalogueMailbox, CatalogueRecord, decode_cards
 from sora.recovery.catalogue.mailboxes import PROGRESS_ENTRY, MailboxRebuilder
 from sora.recovery.catalogue.plan import PlannedAccount

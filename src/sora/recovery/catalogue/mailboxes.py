@@ -17,8 +17,8 @@ import attrs
 from sora.core.errors import MailboxNameInvalid
 from sora.core.ids import MailboxId
 from sora.mail.account_report import AccountReport
-from sora.mail.batches import BATCH_SIZE, is_fatal, split_batches
-from sora.mail.importing import (
+from sora.mail.storing.batches import BATCH_SIZE, is_fatal, split_batches
+from sora.mail.storing.importing import (
     UNKNOWN_SKIPS,
     LostMailbox,
     MailboxImporter,

@@ -23,7 +23,7 @@ from sora.mail.account_settings import (
     restore_settings,
 )
 from sora.mail.filtering.compiled_scripts import NAME_MAX
-from sora.mail.importing import (
+from sora.mail.storing.importing import (
     IMPORT_ACTOR,
 )
 from sora.recovery.errors import BackupFailed

@@ -6,8 +6,8 @@ from contextlib import AsyncExitStack, asynccontextmanager, closing
 from datetime import UTC, datetime
 from functools import partial
 
-from sora.mail.body_reader import CachedBodyReader
-from sora.mail.importing import count_skipped_numbers
+from sora.mail.reading.body_reader import CachedBodyReader
+from sora.mail.storing.importing import count_skipped_numbers
 from sora.recovery.backup.create import run_alone
 from sora.recovery.import_report import RebuildSite
 from sora.recovery.restore.account_restore import AccountRestore

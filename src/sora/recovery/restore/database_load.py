@@ -17,7 +17,7 @@ from typing import Any, Final
 import psycopg2
 from psycopg2 import sql
 
-from sora.mail.importing import MODSEQ_GAP, UNKNOWN_SKIPS, count_skipped_numbers
+from sora.mail.storing.importing import MODSEQ_GAP, UNKNOWN_SKIPS, count_skipped_numbers
 from sora.recovery.backup.dump_format import DumpedRows, DumpedSequence, DumpParser
 from sora.recovery.database import READ_SALT_KEY, READ_WARNINGS, WARNINGS_KEY, connect_to_database
 from sora.recovery.errors import BackupFailed

@@ -8,7 +8,7 @@ import attrs
 from sora.core.errors import SoraError
 from sora.core.flags import DELETED, FlagChangeMode
 from sora.core.ids import MailboxId
-from sora.mail.importing import PAGE, MessageFingerprint
+from sora.mail.storing.importing import PAGE, MessageFingerprint
 from sora.recovery.restore.mail_restore import AccountRestoreResult, MailboxOutcome
 from sora.recovery.restore.mailbox_pairs import AccountPairing, ScannedMessage, scan_messages
 from sora.storage.interfaces.mail_store import MailStore

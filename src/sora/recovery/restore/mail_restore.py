@@ -14,10 +14,16 @@ from sora.core.errors import BodyMissing, Corrupt, NotPermitted, SoraError
 from sora.core.flags import DELETED
 from sora.core.ids import MailboxId
 from sora.core.mailbox.names import INBOX
-from sora.mail.append import Appender, DescribedBody
-from sora.mail.batches import BATCH_OCTETS, BATCH_SIZE, is_fatal
-from sora.mail.importing import UNKNOWN_SKIPS, LostMailbox, MailboxImporter, MessageFingerprint, describe_lost_mailbox
-from sora.mail.message_reader import split_rows
+from sora.mail.reading.message_reader import split_rows
+from sora.mail.storing.append import Appender, DescribedBody
+from sora.mail.storing.batches import BATCH_OCTETS, BATCH_SIZE, is_fatal
+from sora.mail.storing.importing import (
+    UNKNOWN_SKIPS,
+    LostMailbox,
+    MailboxImporter,
+    MessageFingerprint,
+    describe_lost_mailbox,
+)
 from sora.recovery.restore.mailbox_audience import MailboxInStore, check_no_new_readers
 from sora.recovery.restore.mailbox_pairs import LOCATION, AccountPairing, MailboxPair, pair_mailboxes, scan_messages
 from sora.storage.interfaces.accounts import AccountRow

@@ -8,8 +8,8 @@ import attrs
 
 from sora.core.errors import Impossible
 from sora.core.ids import MailboxId
-from sora.mail.importing import PAGE, MessageFingerprint
-from sora.mail.mailbox_matching import MailboxMatcher, is_within, suggest_names
+from sora.mail.mailbox.mailbox_matching import MailboxMatcher, is_within, suggest_names
+from sora.mail.storing.importing import PAGE, MessageFingerprint
 from sora.recovery.errors import BackupFailed
 from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.mail_store import MailStore

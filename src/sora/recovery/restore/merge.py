@@ -15,7 +15,7 @@ from sora.core.errors import AccountElsewhere, AccountExists, NoSuchAccount, Ove
 from sora.core.password_marker import get_person_id, is_marker
 from sora.mail.account_report import AccountReport
 from sora.mail.account_settings import list_missing_members
-from sora.mail.importing import UID_NEXT_MAX, count_skipped_numbers
+from sora.mail.storing.importing import UID_NEXT_MAX, count_skipped_numbers
 from sora.recovery.import_report import RebuildOptions, RebuildSite, RebuildTotals
 from sora.recovery.restore.account_restore import AccountRestore
 from sora.recovery.restore.host import RestoreHost

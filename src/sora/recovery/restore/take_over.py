@@ -15,7 +15,7 @@ from typing import Final
 
 import attrs
 
-from sora.mail.body_reader import CachedBodyReader
+from sora.mail.reading.body_reader import CachedBodyReader
 from sora.recovery.catalogue.remains import (
     has_catalogue_after,
     list_catalogue_names,

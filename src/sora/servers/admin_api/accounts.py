@@ -230,7 +230,7 @@ async def create_account(caller: AdministrationCaller, command: CreateAccount) -
 
     The address of a deleted account can be used again at once.
     """
-    from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+    from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 
     if not command.new_domain:
         await refuse_new_domains(caller, (command.email, *command.aliases))

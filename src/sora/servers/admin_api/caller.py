@@ -25,11 +25,11 @@ if TYPE_CHECKING:
     from sora.core.ids import AccountId
     from sora.core.process_requests import A, D, ProcessRequest
     from sora.directory.user_directory import UserDirectory
-    from sora.mail.append import Appender
     from sora.mail.delivery.deliver import Deliverer
     from sora.mail.filtering.compiled_scripts import ScriptUseCases
-    from sora.mail.mailboxes import MailboxUseCases
-    from sora.mail.part_reader import BackgroundRunner
+    from sora.mail.mailbox.mailboxes import MailboxUseCases
+    from sora.mail.reading.part_reader import BackgroundRunner
+    from sora.mail.storing.append import Appender
     from sora.recovery.backup.loss_estimate import BackupSetup
     from sora.storage.interfaces.accounts import AccountRow
     from sora.storage.interfaces.administrators import AdministratorRow
@@ -235,7 +235,7 @@ class ApiServices:
     @cached_property
     def mailboxes(self) -> "MailboxUseCases":
         """The mailboxes under the names that their owners have given them."""
-        from sora.mail.mailboxes import MailboxUseCases
+        from sora.mail.mailbox.mailboxes import MailboxUseCases
 
         return MailboxUseCases(self.store.mailboxes)
 

@@ -67,7 +67,7 @@ class DescribePart:
 @OPERATIONS.add("POST", "/describe", in_domain=False)
 async def describe_bodies(caller: AdministrationCaller, command: DescribePart) -> DescribedPart:
     """Renew some descriptions made by an earlier version. Use `next_after` for the next part, until it is null."""
-    from sora.mail.description_renewal import DescriptionRenewer
+    from sora.mail.texts.description_renewal import DescriptionRenewer
     from sora.mime.description import VERSION
 
     services = caller.services

@@ -205,7 +205,7 @@ async def set_forward(caller: AdministrationCaller, command: SetForward) -> Chec
 
     If no account has the address, this creates a list: an account without a password. Loops are refused.
     """
-    from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+    from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 
     accounts, email = caller.services.store.accounts, command.email
     account = await _find_forwarding_account(caller, email)

@@ -272,7 +272,7 @@ class ProfileWriter:
 
     async def create_account(self) -> PermanentId:
         """Create the account, and give it everything else that the plan has."""
-        from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+        from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 
         address = self._command.email
         await self._free_addresses([address])
@@ -419,7 +419,7 @@ class ProfileWriter:
             await self._set_rights(self._plan.others[received.owner], received.mailbox, row.address, received.rights)
 
     async def _set_rights(self, owner: AccountRow, name: str, identifier: str, rights: Rights | None) -> None:
-        from sora.mail.mailbox_rules import normalize_mailbox_name
+        from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name
 
         if rights and identifier in (owner.address, *owner.aliases):
             raise Impossible(f"{identifier} owns the mailbox {name}, and has all rights in it")

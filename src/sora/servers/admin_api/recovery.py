@@ -6,7 +6,7 @@ from datetime import datetime
 
 import attrs
 
-from sora.mail.recovery import MailRecovery
+from sora.mail.mailbox.recovery import MailRecovery
 from sora.servers.admin_api.caller import ADDRESS, PAGE_SIZE_DEFAULT, AdministrationCaller, OneAccount
 from sora.servers.http.operation import OperationList, RequiredMembers, body, path, query
 from sora.servers.http.value_kinds import DATE_TIME, integer, text

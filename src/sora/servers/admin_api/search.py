@@ -33,12 +33,12 @@ class _AccountReader:
 @OPERATIONS.add("GET", "/accounts/{email}/messages")
 async def find_messages(caller: AdministrationCaller, command: SearchAccount) -> Messages:
     """Search the messages of an account, latest first."""
-    from sora.mail.mailbox_state_cache import MailboxStateCache
-    from sora.mail.message_reader import MessageReader
+    from sora.mail.mailbox.sharing import MailboxSharing
+    from sora.mail.reading.message_reader import MessageReader
     from sora.mail.searching.indexed import IndexedTextSearch
     from sora.mail.searching.order import MessageOrders
     from sora.mail.searching.searcher import Searcher
-    from sora.mail.sharing import MailboxSharing
+    from sora.mail.selected.mailbox_state_cache import MailboxStateCache
     from sora.servers.use_cases.caller import MailReadingServices
 
     account = await caller.find_account(command.email)

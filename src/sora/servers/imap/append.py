@@ -9,8 +9,8 @@ from typing import Final
 
 from sora.core.errors import CommitUnknown, MessageTooLarge, NoSuchMailbox, NoSuchMessage, NotPermitted, SoraError
 from sora.core.uidset import STAR
-from sora.mail.append import NewMail
-from sora.mail.mailbox_state_cache import OpenMailbox
+from sora.mail.selected.mailbox_state_cache import OpenMailbox
+from sora.mail.storing.append import NewMail
 from sora.observe.server_metrics import MESSAGES, SUCCESS
 from sora.protocols.imap import append_parse, responses
 from sora.protocols.imap.append_parse import AppendedText, MessageUrl

@@ -8,7 +8,7 @@ from typing import Final
 
 from sora.core import limits
 from sora.core.mailbox.targets import MessageTargets, select_range
-from sora.mail.fetch_item_cache import FLAG_MESSAGES_MAX, FLAG_PAGE
+from sora.mail.reading.fetch_item_cache import FLAG_MESSAGES_MAX, FLAG_PAGE
 from sora.mime import section as sections
 from sora.protocols.imap import responses
 from sora.protocols.imap.fetch_parse import (

@@ -11,8 +11,8 @@ import attrs
 from sora.core.ids import MailboxId
 from sora.core.mailbox.targets import split_pairs
 from sora.core.mailbox.view import SessionView, select_numbers
-from sora.mail.message_reader import ReadMessage
-from sora.mail.part_reader import PartReader
+from sora.mail.reading.message_reader import ReadMessage
+from sora.mail.reading.part_reader import PartReader
 from sora.mime import section as sections
 from sora.mime.parse import ParsedMessage
 from sora.protocols.imap import responses

@@ -7,7 +7,7 @@ from sora.core.flags import SEEN, FlagChangeMode
 from sora.core.mailbox.targets import MessageTargets
 from sora.core.mailbox.version import find_positions
 from sora.core.mailbox.view import OwnStoreChange
-from sora.mail.message_reader import ReadMessage, WholeMessages
+from sora.mail.reading.message_reader import ReadMessage, WholeMessages
 from sora.protocols.imap.fetch_parse import (
     FetchAttribute,
 )

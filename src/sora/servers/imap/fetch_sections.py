@@ -7,7 +7,7 @@ import attrs
 
 from sora.core.errors import SoraError
 from sora.core.mailbox.targets import MessageTargets
-from sora.mail.message_reader import ReadMessage
+from sora.mail.reading.message_reader import ReadMessage
 from sora.mime import section as sections
 from sora.protocols.imap import responses
 from sora.protocols.imap.fetch_parse import (

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from sora.core.mailbox.targets import MessageTargets
-from sora.mail.message_reader import WholeMessages
+from sora.mail.reading.message_reader import WholeMessages
 from sora.protocols.imap import responses
 from sora.protocols.imap.fetch_parse import (
     FetchAttribute,

@@ -6,7 +6,7 @@ from operator import attrgetter
 from typing import Any, Final
 
 from sora.core.errors import MailboxHasChildren
-from sora.mail.mailbox_rules import SPECIAL_USES
+from sora.mail.mailbox.mailbox_rules import SPECIAL_USES
 from sora.protocols.imap import acl_parse, commands, listing, metadata_parse, responses
 from sora.protocols.imap.listing import (
     ListKind,

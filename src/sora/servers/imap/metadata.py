@@ -1,7 +1,7 @@
 """Annotations: GETMETADATA and SETMETADATA (RFC 5464)."""
 
 from sora.core import limits
-from sora.mail.metadata import EntryInvalid, ValueTooLong, parse_entry_name
+from sora.mail.mailbox.metadata import EntryInvalid, ValueTooLong, parse_entry_name
 from sora.protocols.imap import metadata_parse, responses
 from sora.protocols.imap.metadata_parse import GetMetadataCommand, SetMetadataCommand
 from sora.servers.imap.command_row import CommandDone, CommandRefused

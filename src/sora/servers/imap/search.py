@@ -17,7 +17,7 @@ from sora.core.mailbox.names import INBOX, SEPARATOR
 from sora.core.mailbox.view import ExpungePolicy, SessionView
 from sora.core.ordering import SortKey
 from sora.core.uidset import NUMBERS_PER_TURN
-from sora.mail.mailbox_state_cache import OpenMailbox
+from sora.mail.selected.mailbox_state_cache import OpenMailbox
 from sora.protocols.imap import search_keys
 from sora.protocols.imap import search_parse as commands
 from sora.protocols.imap.fetch_parse import MessageNumberRange

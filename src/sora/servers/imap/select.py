@@ -10,7 +10,7 @@ from sora.core.mailbox.targets import MessageTargets
 from sora.core.mailbox.view import ExpungePolicy, SessionView
 from sora.core.rights import ALL_RIGHTS
 from sora.core.uidset import UidSet
-from sora.mail.mailbox_state_cache import OpenMailbox
+from sora.mail.selected.mailbox_state_cache import OpenMailbox
 from sora.protocols.imap import commands, listing, responses, select_parse
 from sora.protocols.imap.fetch_parse import FetchAttribute
 from sora.protocols.imap.select_parse import ResyncParameter

@@ -8,7 +8,7 @@ import attrs
 
 from sora.core import limits
 from sora.core.mailbox.view import SessionView
-from sora.mail.mailbox_state_cache import OpenMailbox
+from sora.mail.selected.mailbox_state_cache import OpenMailbox
 
 
 class FollowedSearches(Protocol):

@@ -11,7 +11,7 @@ import attrs
 from sora.core.errors import NoSuchMailbox, NotPermitted
 from sora.core.flags import FlagChangeMode
 from sora.core.rights import ALL_RIGHTS, WRITE_RIGHTS, Rights, get_settable_flags
-from sora.mail.sharing import DENIED_TEXT
+from sora.mail.mailbox.sharing import DENIED_TEXT
 from sora.protocols.imap import acl_parse, commands, responses, select_parse
 from sora.servers.imap.session import ImapSession
 from sora.storage.interfaces.model import FlagChange
@@ -58,7 +58,7 @@ async def restrict_command(session: ImapSession, command: Any, needed: str) -> A
     """Return the part of a command that the rights in the selected mailbox allow.
 
     `needed` are the required rights beyond `r` (RFC 4314 4). STORE depends on the flags that it names; CLOSE and FETCH
-    do less without `e` and `s`; `mail.sharing` checks the targets of COPY and MOVE.
+    do less without `e` and `s`; `mail.mailbox.sharing` checks the targets of COPY and MOVE.
 
     Raises `NotPermitted`, and `SelectedMailboxLost` without the right to read.
     """

@@ -9,17 +9,17 @@ import attrs
 from sora.config.guards import ClientFilterSection
 from sora.core import limits
 from sora.core.value import value
-from sora.mail.append import Appender
-from sora.mail.mailbox_state_cache import MailboxStateCache
-from sora.mail.mailboxes import MailboxUseCases
-from sora.mail.message_changer import MessageChanger
-from sora.mail.message_reader import MessageReader
-from sora.mail.metadata import MetadataUseCases
-from sora.mail.part_reader import PartReader
+from sora.mail.mailbox.mailboxes import MailboxUseCases
+from sora.mail.mailbox.metadata import MetadataUseCases
+from sora.mail.mailbox.sharing import MailboxSharing
 from sora.mail.quota import QuotaUseCases, QuotaWatch
+from sora.mail.reading.message_reader import MessageReader
+from sora.mail.reading.part_reader import PartReader
 from sora.mail.searching.order import MessageOrders
 from sora.mail.searching.searcher import Searcher
-from sora.mail.sharing import MailboxSharing
+from sora.mail.selected.mailbox_state_cache import MailboxStateCache
+from sora.mail.selected.message_changer import MessageChanger
+from sora.mail.storing.append import Appender
 from sora.net.connection_limits import ConnectionLimits
 from sora.protocols.imap import states
 

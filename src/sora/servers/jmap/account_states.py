@@ -19,7 +19,7 @@ from sora.core.events import (
 )
 from sora.core.ids import AccountId
 from sora.mail.emails.account_view import AccountView
-from sora.mail.sharing import SharedAccount
+from sora.mail.mailbox.sharing import SharedAccount
 from sora.protocols.jmap.state_changes import States, choose_types, find_changed_states, write_delivery_state
 from sora.protocols.jmap.states import write_mailbox_state
 from sora.servers.jmap.context import JmapContext, JmapServices, write_account_id

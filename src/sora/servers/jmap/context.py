@@ -18,11 +18,11 @@ from sora.mail.emails.account_view_cache import AccountViewCache
 from sora.mail.emails.email_editor import EmailEditor
 from sora.mail.emails.email_transaction import EmailWritingServices
 from sora.mail.emails.mailbox_view import EmailCopy
-from sora.mail.part_reader import BackgroundRunner
+from sora.mail.mailbox.shared_store import NamespacedStore
+from sora.mail.mailbox.sharing import SharedAccount
 from sora.mail.quota import QuotaUseCases
-from sora.mail.shared_store import NamespacedStore
-from sora.mail.sharing import SharedAccount
-from sora.mail.uploaded_blobs import BlobKeeper
+from sora.mail.reading.part_reader import BackgroundRunner
+from sora.mail.storing.uploaded_blobs import BlobKeeper
 from sora.protocols.jmap.errors import MethodError, SetError
 from sora.protocols.jmap.json_text import show_within
 from sora.protocols.jmap.limits import JmapLimits

@@ -10,11 +10,11 @@ import attrs
 
 from sora.core.errors import NotPermitted
 from sora.core.ids import MailboxId, ModSeq
-from sora.mail.append import NewMail
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.mailbox_view import EmailCopy
-from sora.mail.shared_store import NamespacedStore
-from sora.mail.sharing import DENIED_TEXT
+from sora.mail.mailbox.shared_store import NamespacedStore
+from sora.mail.mailbox.sharing import DENIED_TEXT
+from sora.mail.storing.append import NewMail
 from sora.protocols.jmap.arguments import read_moment
 from sora.protocols.jmap.errors import SetError, invalid_properties
 from sora.protocols.jmap.keywords import merge_keywords, read_keywords, split_keywords, write_keywords

@@ -16,8 +16,8 @@ from sora.core.mailbox.names import SEPARATOR
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.mailbox_editor import MailboxEditor, MailboxLocation, MailboxSettings, MailboxUpdate, ShareChange
 from sora.mail.emails.mailbox_view import MailboxView
-from sora.mail.mailbox_rules import SPECIAL_USES
-from sora.mail.sharing import DENIED_TEXT
+from sora.mail.mailbox.mailbox_rules import SPECIAL_USES
+from sora.mail.mailbox.sharing import DENIED_TEXT
 from sora.protocols.jmap.arguments import argument, read_boolean
 from sora.protocols.jmap.errors import MethodError, SetError, invalid_properties
 from sora.protocols.jmap.mailbox_rights import MAY_SHARE

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from sora.core.ids import AccountId
 from sora.core.limits import MAILBOX_DEPTH_MAX, MAILBOX_NAME_MAX
-from sora.mail.sharing import SharedAccount
+from sora.mail.mailbox.sharing import SharedAccount
 from sora.protocols.jmap.blob_data import DIGESTS, SOURCES_MAX
 from sora.protocols.jmap.email_filters import KEYWORD_SORT_PROPERTIES, SORT_PROPERTIES
 from sora.protocols.jmap.limits import make_submission_capability

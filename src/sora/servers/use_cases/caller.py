@@ -15,19 +15,19 @@ from sora.auth.tokens import TokenRefused
 from sora.core.bounded_cache import BoundedCache
 from sora.core.errors import AuthenticationFailed
 from sora.core.ids import AccountId, MailboxId
-from sora.mail.append import Appender
 from sora.mail.delivery.forwards import ForwardRules
 from sora.mail.filtering.compiled_scripts import ScriptUseCases
-from sora.mail.mailbox_state_cache import MailboxStateCache
-from sora.mail.mailboxes import MailboxUseCases
-from sora.mail.message_changer import MessageChanger
-from sora.mail.message_reader import MessageReader
-from sora.mail.part_reader import BackgroundRunner
+from sora.mail.mailbox.mailboxes import MailboxUseCases
+from sora.mail.mailbox.recovery import MailRecovery
+from sora.mail.mailbox.sharing import MailboxSharing
 from sora.mail.quota import QuotaWatch
-from sora.mail.recovery import MailRecovery
+from sora.mail.reading.message_reader import MessageReader
+from sora.mail.reading.part_reader import BackgroundRunner
 from sora.mail.searching.order import MessageOrders
 from sora.mail.searching.searcher import Searcher
-from sora.mail.sharing import MailboxSharing
+from sora.mail.selected.mailbox_state_cache import MailboxStateCache
+from sora.mail.selected.message_changer import MessageChanger
+from sora.mail.storing.append import Appender
 from sora.servers.http.exchange import ClientPresence
 from sora.servers.http.memory import SendingMemory
 from sora.storage.interfaces.accounts import AccountStore

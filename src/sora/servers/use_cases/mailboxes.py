@@ -7,13 +7,13 @@ import attrs
 
 from sora.core.ids import AccountId
 from sora.core.limits import MAILBOX_NAME_MAX
-from sora.mail.mailbox_rules import SPECIAL_USES
+from sora.mail.mailbox.mailbox_rules import SPECIAL_USES
 from sora.servers.http.operation import body
 from sora.servers.http.value_kinds import BOOLEAN, text, word_of
 from sora.storage.interfaces.model import Actor, MailboxRow
 
 if TYPE_CHECKING:
-    from sora.mail.mailboxes import MailboxUseCases
+    from sora.mail.mailbox.mailboxes import MailboxUseCases
 
 MAILBOX_NAME_PATTERN: Final = (
     r"^[^/\u0000-\u001f\u007f-\u009f\u2028\u2029]+(/[^/\u0000-\u001f\u007f-\u009f\u2028\u2029]+)*/?$"

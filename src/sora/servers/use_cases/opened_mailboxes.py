@@ -13,14 +13,14 @@ import attrs
 
 from sora.core.errors import NoSuchMailbox, NoSuchMessage, NotPermitted
 from sora.core.ids import MailboxId
-from sora.mail.mailbox_rules import normalize_mailbox_name
-from sora.mail.sharing import DENIED_TEXT
+from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name
+from sora.mail.mailbox.sharing import DENIED_TEXT
 from sora.servers.http.value_kinds import RequestValueKind, text
 from sora.servers.use_cases.mailboxes import MAILBOX_NAME
 from sora.storage.interfaces.recovery import format_expunged_id
 
 if TYPE_CHECKING:
-    from sora.mail.mailbox_state_cache import OpenMailbox
+    from sora.mail.selected.mailbox_state_cache import OpenMailbox
     from sora.servers.use_cases.caller import MailReader, SignedInCaller
 
 IDS_MAX: Final = 10_000

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any, Final
 import attrs
 
 from sora.core.ids import AccountId, MailboxId
-from sora.mail.mailbox_rules import validate_mailbox_name
-from sora.mail.recovery import MailRecovery, RestoredPart
+from sora.mail.mailbox.mailbox_rules import validate_mailbox_name
+from sora.mail.mailbox.recovery import MailRecovery, RestoredPart
 from sora.servers.http.operation import body, query
 from sora.servers.http.value_kinds import BOOLEAN, DATE_TIME, RequestValueKind
 from sora.servers.use_cases.mailboxes import MAILBOX_NAME

@@ -14,9 +14,9 @@ from sora.core.errors import NoSuchMessage, NotPermitted
 from sora.core.flags import FlagChangeMode
 from sora.core.mailbox.names import SEPARATOR
 from sora.core.rights import get_settable_flags
-from sora.mail.append import NewMail
-from sora.mail.mailbox_rules import normalize_mailbox_name
-from sora.mail.sharing import DENIED_TEXT
+from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name
+from sora.mail.mailbox.sharing import DENIED_TEXT
+from sora.mail.storing.append import NewMail
 from sora.servers.http.operation import OperationList, body, path, query, raw_body
 from sora.servers.http.problem import InvalidValue, make_value_problem
 from sora.servers.http.value_kinds import BOOLEAN, DATE_TIME, list_of, text

@@ -8,8 +8,8 @@ from blake3 import blake3
 from twisted.internet import reactor
 
 from sora.mail.account_settings import read_scripts, read_settings
-from sora.mail.body_reader import CachedBodyReader
-from sora.mail.importing import MailboxExporter
+from sora.mail.reading.body_reader import CachedBodyReader
+from sora.mail.storing.importing import MailboxExporter
 from sora.storage.interfaces.contacts import iterate_card_pages
 
 

@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator
 
 from sora import aio
 from sora.core.rights import RightsEdit, parse_rights
-from sora.mail.mailbox_rules import find_or_create_mailbox
-from sora.mail.recovery import MailRecovery, RestoredPart
+from sora.mail.mailbox.mailbox_rules import find_or_create_mailbox
+from sora.mail.mailbox.recovery import MailRecovery, RestoredPart
 from sora.storage.interfaces.model import Actor, MailboxRow, NewMailbox
 from tests.contract.mail import message, new_message
 from tests.unit.admin.test_cli import USER, CliTestCase

@@ -6,7 +6,7 @@ from typing import Any
 from twisted.internet.defer import maybeDeferred
 
 from sora import aio
-from sora.mail.append import Appender
+from sora.mail.storing.append import Appender
 from tests.contract.mail import message
 from tests.unit.admin.test_cli import USER, CliTestCase
 

@@ -3,7 +3,7 @@
 from twisted.trial import unittest
 
 from sora.core.errors import MailboxNameInvalid, ObjectStoreUnavailable, OverQuota
-from sora.mail.batches import BATCH_SIZE, is_fatal, raise_over_quota, split_batches
+from sora.mail.storing.batches import BATCH_SIZE, is_fatal, raise_over_quota, split_batches
 
 
 class BatchTests(unittest.SynchronousTestCase):

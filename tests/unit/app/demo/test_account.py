@@ -14,7 +14,7 @@ from twisted.trial import unittest
 from sora.app.demo.account import DEMO_ADDRESS, create_demo_account, print_demo_commands
 from sora.config.load import parse_configuration
 from sora.core.listening import TcpAddress
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.protocols.sasl.passwords import verify_password
 from tests.memory.store import MemoryStore
 

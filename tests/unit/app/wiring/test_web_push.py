@@ -9,7 +9,7 @@ from twisted.trial import unittest
 from sora.app.wiring import web_push
 from sora.app.wiring.server_services import ServerServices
 from sora.config.load import parse_configuration
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from tests.contract.mail import new_message
 from tests.memory.store import MemoryStore
 

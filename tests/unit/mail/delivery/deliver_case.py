@@ -9,10 +9,10 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.core.ids import ThreadId
-from sora.mail.append import Appender, DedupScope, DescribedBody
 from sora.mail.delivery.deliver import Deliverer
 from sora.mail.filing_decision import DeliveryEnvelope, DeliveryOutcome, DeliveryTarget
-from sora.mail.part_reader import run_at_once
+from sora.mail.reading.part_reader import run_at_once
+from sora.mail.storing.append import Appender, DedupScope, DescribedBody
 from sora.mime.description import BodyDescription
 from sora.storage.interfaces.model import FetchRow, FetchWant, NewMailbox
 from tests.memory.store import MemoryObjects, MemoryStore

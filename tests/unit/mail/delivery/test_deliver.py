@@ -16,10 +16,10 @@ from sora.core.errors import (
     Temporary,
 )
 from sora.core.ids import MailboxId
-from sora.mail.append import DedupScope
 from sora.mail.delivery.delivery_writer import DeliveryWriter
 from sora.mail.filing_decision import DeliveryEnvelope, DeliveryTarget
 from sora.mail.quota import QuotaWatch
+from sora.mail.storing.append import DedupScope
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import TRACE_FIELDS, InsertedMessage
 from tests.contract.mail import new_message

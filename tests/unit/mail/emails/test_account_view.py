@@ -10,8 +10,8 @@ from sora.aio import start
 from sora.core.flags import SEEN, FlagChangeMode
 from sora.mail.emails import account_view_cache
 from sora.mail.emails.account_view_cache import AccountViewCache
-from sora.mail.mailbox_state_cache import MailboxStateCache
-from sora.mail.message_reader import MessageReader
+from sora.mail.reading.message_reader import MessageReader
+from sora.mail.selected.mailbox_state_cache import MailboxStateCache
 from sora.storage.interfaces.model import FlagChange, NewMailbox
 from tests.contract.mail import new_message
 from tests.memory.store import MemoryObjects, MemoryStore, UncachedBodyReader

@@ -11,9 +11,9 @@ from sora.core.errors import BodyUnavailable, DatabaseUnavailable
 from sora.core.flags import DELETED, SEEN, FlagChangeMode
 from sora.core.ids import MailboxId
 from sora.jobs.mailbox_events import ATTEMPTS_MAX
-from sora.mail.event_recorder import MailboxEventRecorder
-from sora.mail.mailbox_state_cache import MailboxStateCache, OpenMailbox
-from sora.mail.message_changer import MessageChanger
+from sora.mail.mailbox.event_recorder import MailboxEventRecorder
+from sora.mail.selected.mailbox_state_cache import MailboxStateCache, OpenMailbox
+from sora.mail.selected.message_changer import MessageChanger
 from sora.storage.interfaces.mailbox_events import SCRIPT_ENTRY, EventCause, EventMessages
 from sora.storage.interfaces.model import BodyRef, FlagChange, MailboxByName
 from sora.storage.interfaces.outbox import OutgoingMessage

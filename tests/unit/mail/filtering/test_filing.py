@@ -10,8 +10,6 @@ from sora.app.wiring.filters import decode_mailbox_name
 from sora.config.filters import SieveSection
 from sora.core.errors import DatabaseUnavailable, Rejected
 from sora.core.ids import AccountId
-from sora.mail import append
-from sora.mail.append import DescribedBody
 from sora.mail.filing_decision import ArrivalInfo, DeliveryEnvelope, HandledWithoutFiling
 from sora.mail.filtering.automatic_messages import DEFAULT_REPLY
 from sora.mail.filtering.compiled_scripts import ScriptPrograms
@@ -19,9 +17,11 @@ from sora.mail.filtering.filing import MessageFiler
 from sora.mail.filtering.redirects import RedirectRules
 from sora.mail.filtering.script_facts import ScriptFacts, SpamVerdictReader
 from sora.mail.filtering.script_outcome import ScriptOutcomes
-from sora.mail.metadata import MetadataUseCases
-from sora.mail.part_reader import run_at_once
-from sora.mail.sharing import MailboxSharing
+from sora.mail.mailbox.metadata import MetadataUseCases
+from sora.mail.mailbox.sharing import MailboxSharing
+from sora.mail.reading.part_reader import run_at_once
+from sora.mail.storing import append
+from sora.mail.storing.append import DescribedBody
 from sora.storage.interfaces.model import FetchWant, InsertedMessage, NewMailbox
 from sora.storage.interfaces.outbox import OutgoingMessage, OutgoingReason
 from sora.storage.interfaces.vacations import VacationRow

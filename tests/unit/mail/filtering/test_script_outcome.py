@@ -11,7 +11,7 @@ from twisted.logger import capturedLogs
 
 from sora.core import limits
 from sora.mail.filtering import filing, script_outcome
-from sora.mail.part_reader import run_at_once
+from sora.mail.reading.part_reader import run_at_once
 from sora.mime.originators import read_originators
 from sora.sieve.compile import compile_script
 from sora.storage.interfaces.accounts import AccountStatus

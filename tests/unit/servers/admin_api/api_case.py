@@ -18,10 +18,10 @@ from sora.auth.api_key import hash_key
 from sora.auth.networks import LOOPBACK
 from sora.auth.new_password import PasswordHasher
 from sora.core.process_requests import ProcessRequest
-from sora.mail.append import Appender, DescribedBody
 from sora.mail.delivery.deliver import Deliverer
 from sora.mail.filing_decision import ArrivalInfo, FilingDecision, decide_for_inbox
 from sora.mail.filtering.compiled_scripts import ScriptPrograms, ScriptUseCases
+from sora.mail.storing.append import Appender, DescribedBody
 from sora.recovery.backup.loss_estimate import BackupSetup
 from sora.servers.admin_api.caller import ApiServices, ConfiguredServer, EnabledFeatures
 from sora.servers.admin_api.calls import WRONG_KEY_DELAY, ApiCallerLookup, ApiCallHandler

@@ -4,7 +4,7 @@ from itertools import pairwise
 from typing import Any
 
 from sora.core.password_marker import make_marker
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from tests.unit.servers.admin_api.api_case import ApiTestCase
 
 ANN, INFO, TEAM = "ann@example.org", "info@example.org", "team@example.org"

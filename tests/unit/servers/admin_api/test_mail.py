@@ -5,8 +5,8 @@ import json
 import attrs
 
 from sora.core.errors import Busy
-from sora.mail.append import DescribedBody
 from sora.mail.filing_decision import ArrivalInfo, FilingDecision
+from sora.mail.storing.append import DescribedBody
 from sora.storage.interfaces.model import FetchWant
 from sora.storage.interfaces.outbox import NewOutgoing, OutgoingReason
 from tests.unit.servers.admin_api.api_case import ApiTestCase, HttpResponse

@@ -8,9 +8,9 @@ import attrs
 
 from sora.auth.networks import LOOPBACK
 from sora.mail.emails.account_view_cache import AccountViewCache
+from sora.mail.mailbox.shared_store import NamespacedStore
 from sora.mail.quota import QuotaUseCases
-from sora.mail.shared_store import NamespacedStore
-from sora.mail.uploaded_blobs import BlobKeeper
+from sora.mail.storing.uploaded_blobs import BlobKeeper
 from sora.protocols.jmap.limits import JmapLimits
 from sora.servers.http.connection_limits import HttpConnectionLimits
 from sora.servers.jmap.context import JmapServices

@@ -14,7 +14,7 @@ from sora.core.mailbox.version import ID_MAX, KnownRange
 from sora.mail.emails import sliced_work
 from sora.mail.emails.email_list import EmailList
 from sora.mail.emails.sliced_work import SLICE_SIZE
-from sora.mail.uploaded_blobs import BlobKeeper
+from sora.mail.storing.uploaded_blobs import BlobKeeper
 from sora.protocols.jmap.limits import JmapLimits
 from sora.protocols.jmap.requests import read_request
 from sora.protocols.jmap.states import write_email_state

@@ -22,19 +22,19 @@ from sora.auth.throttle import SignInThrottle, ThrottleRules
 from sora.config.sharing import SharedMailboxesSection
 from sora.core.events import FeedLost, MailboxChanged, find_feed_account
 from sora.core.rights import RightsEdit, parse_right_words
-from sora.mail.append import Appender
 from sora.mail.filtering.compiled_scripts import ScriptPrograms, ScriptUseCases
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
-from sora.mail.mailbox_state_cache import MailboxStateCache
-from sora.mail.mailboxes import MailboxUseCases
-from sora.mail.message_changer import MessageChanger
-from sora.mail.message_reader import MessageReader
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailboxes import MailboxUseCases
+from sora.mail.mailbox.recovery import MailRecovery
+from sora.mail.mailbox.shared_store import NamespacedStore
 from sora.mail.quota import QuotaWatch
-from sora.mail.recovery import MailRecovery
+from sora.mail.reading.message_reader import MessageReader
 from sora.mail.searching.indexed import IndexedTextSearch
 from sora.mail.searching.order import MessageOrders
 from sora.mail.searching.searcher import Searcher
-from sora.mail.shared_store import NamespacedStore
+from sora.mail.selected.mailbox_state_cache import MailboxStateCache
+from sora.mail.selected.message_changer import MessageChanger
+from sora.mail.storing.append import Appender
 from sora.servers.http.connection_limits import HttpConnectionLimits
 from sora.servers.http.memory import SendingMemory
 from sora.servers.use_cases.caller import UserServices

@@ -14,8 +14,8 @@ from sora.core.errors import OverQuota, SoraError
 from sora.core.ids import MailboxId
 from sora.mail.account_report import AccountReport
 from sora.mail.address_directory import provide_account
-from sora.mail.batches import is_fatal, raise_over_quota
-from sora.mail.importing import ForeignMessage, MailboxImporter, MessageFingerprint, StorableMessage
+from sora.mail.storing.batches import is_fatal, raise_over_quota
+from sora.mail.storing.importing import ForeignMessage, MailboxImporter, MessageFingerprint, StorableMessage
 from sora.storage.disk.file_threads import BlockingRunner
 from sora.storage.interfaces.model import InsertedMessage, MailboxRow
 

@@ -11,8 +11,8 @@ from sora.admin.migration.mail_files.header_notes import MessageWithNotes
 from sora.admin.migration.mail_files.sources import ImportSources, MailFile, MailFileKind, SkippedFile
 from sora.admin.migration.mail_files.streams import READ_ERRORS
 from sora.admin.migration.maildir.reading import convert_to_crlf
-from sora.mail.append import DescribedBody, describe_body
-from sora.mail.batches import split_batches
+from sora.mail.storing.append import DescribedBody, describe_body
+from sora.mail.storing.batches import split_batches
 
 _PLIST_MAX: Final = 1_048_576
 """The largest property list, in octets, that Apple Mail adds to a message."""

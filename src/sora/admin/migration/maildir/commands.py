@@ -20,7 +20,7 @@ from sora.admin.parameters import (
     progress_option,
 )
 from sora.admin.terminal import dry_run_option, json_option
-from sora.mail.mailbox_rules import SPECIAL_USES
+from sora.mail.mailbox.mailbox_rules import SPECIAL_USES
 
 if TYPE_CHECKING:
     from sora.admin.migration.bulk_run import BulkRun

@@ -18,7 +18,7 @@ from sora.admin.migration.safe_files import PathMissing, PathUnreadable, open_fo
 from sora.core.errors import NoSuchMailbox
 from sora.core.mailbox.names import INBOX
 from sora.mail.account_report import AccountReport
-from sora.mail.importing import MailboxExporter
+from sora.mail.storing.importing import MailboxExporter
 from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.model import MailboxRow

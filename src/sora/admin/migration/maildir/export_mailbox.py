@@ -30,7 +30,7 @@ from sora.admin.migration.safe_files import open_folder_at, read_control_file
 from sora.core.errors import NoSuchMessage
 from sora.core.mailbox.names import INBOX
 from sora.mail.account_report import AccountReport
-from sora.mail.importing import ExportedMessage, MailboxExporter
+from sora.mail.storing.importing import ExportedMessage, MailboxExporter
 from sora.storage.interfaces.grants import AclEntry
 from sora.storage.interfaces.model import OpenedMailbox, PackedMessages
 

@@ -28,8 +28,8 @@ from sora.core.quota import QuotaLimits
 from sora.core.rights import RightsEdit
 from sora.mail.account_report import AccountReport
 from sora.mail.address_directory import provide_account
-from sora.mail.importing import IMPORT_ACTOR
-from sora.mail.mailbox_rules import normalize_mailbox_name, validate_mailbox_name
+from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name, validate_mailbox_name
+from sora.mail.storing.importing import IMPORT_ACTOR
 from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.model import MailboxRow
 

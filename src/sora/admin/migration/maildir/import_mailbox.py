@@ -40,8 +40,8 @@ from sora.admin.migration.maildir.state_database import (
 from sora.core.errors import OverQuota, SoraError
 from sora.core.mailbox.names import INBOX
 from sora.mail.account_report import AccountReport
-from sora.mail.batches import raise_over_quota, split_batches
-from sora.mail.importing import (
+from sora.mail.storing.batches import raise_over_quota, split_batches
+from sora.mail.storing.importing import (
     ForeignMessage,
     MailboxImporter,
     MailboxNumbering,

@@ -23,7 +23,7 @@ from sora.admin.migration.maildir.state_database import ImportedMessage, Maildir
 from sora.admin.migration.safe_files import PathUnreadable
 from sora.core.account_name import parse_listed_name
 from sora.mail.account_report import AccountReport
-from sora.mail.importing import ExportedMessage, MailboxExporter
+from sora.mail.storing.importing import ExportedMessage, MailboxExporter
 from sora.storage.interfaces.accounts import UID_GAP, AccountRow
 
 T = TypeVar("T")

@@ -25,7 +25,7 @@ from sora.admin.migration.safe_files import (
     read_control_file,
     read_file,
 )
-from sora.mail.append import DescribedBody, describe_body
+from sora.mail.storing.append import DescribedBody, describe_body
 
 NEW_FOLDER: Final = "new"
 _LOADED_OCTETS_MAX: Final = 33_554_432

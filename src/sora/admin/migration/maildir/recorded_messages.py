@@ -7,7 +7,7 @@ from sora.admin.migration.bulk_run import BulkRun
 from sora.admin.migration.maildir.file_names import make_exported_name, strip_sizes
 from sora.admin.migration.maildir.state_database import MaildirStateDatabase, open_state
 from sora.mail.account_report import AccountReport
-from sora.mail.importing import IMPORT_ACTOR, PAGE, MailboxImporter, MessageFingerprint
+from sora.mail.storing.importing import IMPORT_ACTOR, PAGE, MailboxImporter, MessageFingerprint
 from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.model import FetchWant, MailboxRow

@@ -8,7 +8,7 @@ import attrs
 from sora.admin.migration.pull.remote_answers import RemoteMailbox
 from sora.core.errors import MailboxNameInvalid
 from sora.core.mailbox.names import INBOX
-from sora.mail.mailbox_rules import SPECIAL_USES
+from sora.mail.mailbox.mailbox_rules import SPECIAL_USES
 from sora.protocols.imap import mailbox_name
 
 _VIEW_ATTRIBUTES = frozenset(("\\flagged", "\\important"))

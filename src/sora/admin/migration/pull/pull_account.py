@@ -36,8 +36,8 @@ from sora.core.ids import MailboxId
 from sora.core.mailbox.names import INBOX
 from sora.mail.account_report import AccountReport
 from sora.mail.address_directory import provide_account
-from sora.mail.batches import is_fatal, raise_over_quota, split_batches
-from sora.mail.importing import (
+from sora.mail.storing.batches import is_fatal, raise_over_quota, split_batches
+from sora.mail.storing.importing import (
     IMPORT_ACTOR,
     ForeignMessage,
     MailboxImporter,

@@ -9,7 +9,7 @@ from sora.core import flags
 from sora.core.flags import FlagChangeMode
 from sora.core.ids import MailboxId
 from sora.mail.account_report import AccountReport
-from sora.mail.importing import IMPORT_ACTOR
+from sora.mail.storing.importing import IMPORT_ACTOR
 from sora.storage.interfaces.mail_store import MessageStore
 from sora.storage.interfaces.model import FlagChange
 

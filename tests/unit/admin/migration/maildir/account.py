@@ -14,8 +14,8 @@ from sora.admin.migration.bulk_run import BulkRun, RunProgress
 from sora.admin.migration.maildir import export_account, export_mailbox, import_account, import_mailbox
 from sora.config.model import Configuration
 from sora.mail.account_report import AccountReport
-from sora.mail.body_reader import CachedBodyReader
-from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.reading.body_reader import CachedBodyReader
 from sora.storage.interfaces.model import MailboxRow
 from tests.integration.admin.dovecot_maildir import MaildirBuilder
 from tests.memory.store import MemoryObjects, MemoryStore

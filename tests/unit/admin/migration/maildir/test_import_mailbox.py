@@ -6,7 +6,7 @@ from pathlib import Path
 from sora.admin.migration.maildir import import_mailbox, reading
 from sora.admin.migration.maildir.state_database import MaildirStateDatabase
 from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
-from sora.mail.importing import IMPORT_ACTOR
+from sora.mail.storing.importing import IMPORT_ACTOR
 from sora.storage.interfaces.model import FlagChange
 from tests.integration.admin.dovecot_maildir import mail
 from tests.unit.admin.migration.maildir.account import AccountCase

@@ -1,0 +1,1 @@
+"""Reads stored messages: their bodies, their parts, and the cached answers about them."""

@@ -1,0 +1,268 @@
+"""Reads messages for a client in pages, one page ahead of the writer.
+
+A page is one query; its bodies are read in portions of at most `IMAP_BODY_PAGE_MAX` octets (or one body). A body that
+cannot be read is replaced by its error and does not affect other messages.
+"""
+
+from array import array
+from collections import deque
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Sequence
+from datetime import UTC, datetime
+from functools import partial
+from typing import Final, TypeVar, cast
+
+import attrs
+from twisted.internet.defer import Deferred
+
+from sora.aio import returns_deferred, start
+from sora.core import limits
+from sora.core.errors import BodyUnavailable
+from sora.core.ids import MailboxId, Uid
+from sora.core.mailbox.version import find_position
+from sora.mail.reading import cached_locations
+from sora.mail.reading.fetch_item_cache import FetchItemCache
+from sora.storage.interfaces.mail_store import BodyReader, MessageStore
+from sora.storage.interfaces.model import BodyRef, FetchRow, FetchWant, ListedMessages, LocatedMessages, MailboxRow
+
+_UNREADABLE_TEXT: Final = "the message cannot be read now"
+C = TypeVar("C")
+R = TypeVar("R")
+
+
+@attrs.define
+class ReadMessage:
+    """A message's row, and its body if that was wanted."""
+
+    row: FetchRow
+    data: bytes | Exception | None = None
+    """The body without the trace header, the reason why it cannot be read, or None if it was not wanted."""
+
+
+@attrs.define
+class WholeMessages:
+    """Complete messages as columns of equal length."""
+
+    uids: Sequence[int]
+    internal_dates: Sequence[int]
+    """Seconds since 1970, UTC."""
+    traces: Sequence[bytes]
+    bodies: Sequence[bytes | Exception]
+    """The bodies without trace headers, or the reasons why they cannot be read now."""
+
+    @property
+    def readable_bodies(self) -> list[bytes] | None:
+        """The bodies if all could be read and none is empty, else None."""
+        bodies = [body for body in self.bodies if isinstance(body, bytes) and body]
+        return bodies if len(bodies) == len(self.bodies) else None
+
+    def __iter__(self) -> Iterator[ReadMessage]:
+        """Yield the messages one by one, as a page of `read_pages` has them."""
+        for uid, date, trace, body in zip(self.uids, self.internal_dates, self.traces, self.bodies, strict=True):
+            size = len(trace) + len(body) if isinstance(body, bytes) else None
+            yield ReadMessage(FetchRow(Uid(uid), datetime.fromtimestamp(date, UTC), size=size, trace=trace), body)
+
+
+class MessageReader:
+    """Reads the rows and bodies of messages: complete messages, their headers, or columns of many messages."""
+
+    def __init__(
+        self,
+        messages: MessageStore,
+        bodies: BodyReader,
+        *,
+        page: int = limits.IMAP_FETCH_PAGE,
+        listing_page: int = limits.IMAP_LISTING_PAGE,
+        body_page_max: int = limits.IMAP_BODY_PAGE_MAX,
+        item_cache: FetchItemCache | None = None,
+    ) -> None:
+        self._messages = messages
+        self._bodies = bodies
+        self._page = page
+        self.listing_page = listing_page
+        """Messages in one page of `read_columns`."""
+        self._body_page_max = body_page_max
+        self.item_cache = FetchItemCache() if item_cache is None else item_cache
+        """Cached values of messages that never change."""
+
+    async def read_pages(
+        self, mailbox: MailboxId, uids: Sequence[int], want: FetchWant
+    ) -> AsyncIterator[list[ReadMessage]]:
+        """Yield messages in the order of `uids` (ascending), without those that are gone.
+
+        With `FetchWant.HEADER`, a message whose header is not stored separately comes with its body instead.
+        """
+        if len(uids) == 1:
+            # There is nothing to read ahead.
+            single_row = await self._fetch_rows(mailbox, uids, want)
+            bodies = await self._read_bodies(single_row)
+            if single_row:
+                yield [ReadMessage(row, bodies.get(row.uid)) for row in single_row]
+            return
+        async for rows in self._read_row_pages(mailbox, uids, want):
+            async for page in self._add_bodies(rows):
+                yield page
+
+    async def read_whole(
+        self, mailbox: MailboxRow, uids: "array[int]", *, are_present: bool, next_uids: Sequence[int] = ()
+    ) -> AsyncIterator[WholeMessages]:
+        """Yield complete messages, at less cost than `read_pages`.
+
+        `are_present`: the messages exist, so cached ones need no query. `next_uids`: when one message is read, the UIDs
+        that the client will probably read next.
+        """
+        pages = deque(uids[at : at + self._page] for at in range(0, len(uids), self._page))
+
+        # Step 1: yield the first pages from memory, for as long as they are there.
+        while are_present and pages:
+            cached = self._find_page_in_memory(mailbox, pages[0])
+            if cached is None:
+                break
+            pages.popleft()
+            yield cached
+
+        # Step 2: read the others from the store.
+        if pages and len(uids) == 1:
+            message = await self._read_one_and_prefetch(mailbox, uids[0], next_uids)
+            if message is not None:
+                yield message
+            return
+        async for _, located in _read_ahead(list(pages), partial(self._locate_messages, mailbox)):
+            portions = split_sizes(located.sizes, self._body_page_max)
+            async for part, bodies in _read_ahead(portions, partial(self._read_located_bodies, located)):
+                yield WholeMessages(located.uids[part], located.internal_dates[part], located.traces[part], bodies)
+
+    async def _read_one_and_prefetch(
+        self, mailbox: MailboxRow, uid: int, next_uids: Sequence[int]
+    ) -> WholeMessages | None:
+        """Return one message, or None if it is gone, and begin to load the bodies of `next_uids` into memory."""
+        located = await self._locate_messages(mailbox, [uid, *next_uids])
+        position = find_position(located.uids, uid)
+        if position < 0:
+            return None
+        part = slice(position, position + 1)
+        reading = self._read_located_bodies(located, part)
+        next_positions = [find_position(located.uids, next_uid) for next_uid in next_uids]
+        self._bodies.prefetch(located, [at for at in next_positions if at >= 0])
+        return WholeMessages(located.uids[part], located.internal_dates[part], located.traces[part], await reading)
+
+    def find_whole_in_memory(self, mailbox: MailboxRow, uids: "array[int]", *, octets_max: int) -> WholeMessages | None:
+        """Return complete messages if all are in memory and none is larger than `octets_max`, else None.
+
+        A caller that uses them calls `item_cache.count_hits`.
+        """
+        locations = self.item_cache.get_all(mailbox, cached_locations.CACHE_KEY, uids)
+        if locations is None:
+            return None
+        sizes = cached_locations.read_sizes(locations)
+        return self._load_from_memory(uids, locations) if 0 < min(sizes) <= max(sizes) <= octets_max else None
+
+    def _find_page_in_memory(self, mailbox: MailboxRow, uids: "array[int]") -> WholeMessages | None:
+        locations = self.item_cache.get_leading(mailbox, cached_locations.CACHE_KEY, uids)
+        return None if len(locations) < len(uids) else self._load_from_memory(uids, locations)
+
+    def _load_from_memory(self, uids: "array[int]", locations: list[bytes]) -> WholeMessages | None:
+        """Return the messages at the cached locations if their bodies are in memory."""
+        bodies = self._bodies.find_each_in_memory(cached_locations.read_hashes(locations))
+        if None in bodies:
+            return None
+        dates, traces = cached_locations.read_dates(locations), cached_locations.read_traces(locations)
+        return WholeMessages(uids, dates, traces, cast("list[bytes | Exception]", bodies))
+
+    @returns_deferred
+    async def _locate_messages(self, mailbox: MailboxRow, uids: Sequence[int]) -> LocatedMessages:
+        """Ask the store where the bodies of messages are, and cache the answer."""
+        generation = self.item_cache.generation
+        located = await self._messages.locate_bodies(mailbox.id, uids)
+        locations = cached_locations.pack_locations(located)
+        self.item_cache.keep(mailbox, cached_locations.CACHE_KEY, located.uids, locations, generation=generation)
+        return located
+
+    @returns_deferred
+    async def _read_located_bodies(self, located: LocatedMessages, part: slice) -> list[bytes | Exception]:
+        """Return the bodies of a part of the messages, or the reasons why they cannot be read."""
+        bodies: list[bytes | Exception | None] = list(self._bodies.find_each_in_memory(located.hashes[part]))
+        missing = {at: located.get_body_ref(part.start + at) for at, body in enumerate(bodies) if body is None}
+        if missing:
+            read = await self._bodies.read_bodies(list(missing.values()))
+            unavailable = BodyUnavailable(_UNREADABLE_TEXT)
+            for at, ref in missing.items():
+                bodies[at] = read.get(ref.id, unavailable)
+        return cast("list[bytes | Exception]", bodies)
+
+    async def read_columns(
+        self, mailbox: MailboxId, uids: Sequence[int], want: FetchWant, *, page: int | None = None
+    ) -> AsyncGenerator[ListedMessages, None]:
+        """Yield columns of messages within `FetchWant.LISTED`, `page` (default: `listing_page`) `uids` at a time."""
+        page = page or self.listing_page
+        if 0 < len(uids) <= page:
+            yield await self._messages.fetch_columns(mailbox, uids, want)
+            return
+        chunks = [uids[at : at + page] for at in range(0, len(uids), page)]
+        async for _, columns in _read_ahead(chunks, lambda chunk: self._messages.fetch_columns(mailbox, chunk, want)):
+            yield columns
+
+    async def _read_row_pages(
+        self, mailbox: MailboxId, uids: Sequence[int], want: FetchWant
+    ) -> AsyncIterator[list[FetchRow]]:
+        chunks = [uids[at : at + self._page] for at in range(0, len(uids), self._page)]
+        async for _, rows in _read_ahead(chunks, lambda chunk: start(self._fetch_rows(mailbox, chunk, want))):
+            yield rows
+
+    async def _fetch_rows(self, mailbox: MailboxId, uids: Sequence[int], want: FetchWant) -> list[FetchRow]:
+        rows = await self._messages.fetch(mailbox, uids, want)
+        if FetchWant.HEADER not in want or FetchWant.BODY_REF in want:
+            return rows
+        large = {row.uid: row for row in rows if row.header is None}
+        if large:
+            for ref_row in await self._messages.fetch(mailbox, list(large), FetchWant.BODY_REF):
+                large[ref_row.uid].ref = ref_row.ref
+        return [row for row in rows if row.header is not None or row.ref is not None]
+
+    async def _add_bodies(self, rows: list[FetchRow]) -> AsyncIterator[list[ReadMessage]]:
+        portions = split_rows(rows, self._body_page_max)
+        async for portion, bodies in _read_ahead(portions, lambda portion: start(self._read_bodies(portion))):
+            yield [ReadMessage(row, bodies.get(row.uid)) for row in portion]
+
+    async def _read_bodies(self, rows: Sequence[FetchRow]) -> dict[int, bytes | Exception]:
+        refs: list[BodyRef] = [row.ref for row in rows if row.ref is not None]
+        if not refs:
+            return {}
+        bodies = await self._bodies.read_bodies(refs)
+        unavailable = BodyUnavailable(_UNREADABLE_TEXT)
+        return {row.uid: bodies.get(row.ref.id, unavailable) for row in rows if row.ref is not None}
+
+
+async def _read_ahead(chunks: Sequence[C], read: "Callable[[C], Deferred[R]]") -> AsyncIterator[tuple[C, R]]:
+    """Yield each chunk with its result, while the next chunk is being read."""
+    next_read: Deferred[R] | None = None
+    try:
+        for number, chunk in enumerate(chunks):
+            this_read = next_read if next_read is not None else read(chunk)
+            next_read = None
+            result = await this_read
+            if number + 1 < len(chunks):
+                next_read = read(chunks[number + 1])
+            yield chunk, result
+    finally:
+        if next_read is not None:
+            next_read.addErrback(lambda _: None)
+            next_read.cancel()
+
+
+def split_sizes(sizes: Sequence[int], octets_max: int) -> list[slice]:
+    """Return slices of `sizes`, each with at most `octets_max` octets or a single body."""
+    slices, first, octets = [], 0, 0
+    for at, size in enumerate(sizes):
+        if octets + size > octets_max and at > first:
+            slices.append(slice(first, at))
+            first, octets = at, 0
+        octets += size
+    if first < len(sizes):
+        slices.append(slice(first, len(sizes)))
+    return slices
+
+
+def split_rows(rows: Sequence[FetchRow], octets_max: int) -> list[Sequence[FetchRow]]:
+    """Split rows so that the bodies of each part have at most `octets_max` octets, or are a single one."""
+    sizes = [0 if row.ref is None else row.ref.size for row in rows]
+    return [rows[part] for part in split_sizes(sizes, octets_max)]

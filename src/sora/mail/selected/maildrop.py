@@ -1,0 +1,308 @@
+"""An account's inbox as POP3 uses it: a snapshot that is read message by message, with deletions at the end.
+
+A session sees the messages of the moment at which it began. Other sessions may expunge messages meanwhile; these cannot
+be read any more.
+"""
+
+import time
+from array import array
+from collections.abc import Sequence
+from typing import Final
+
+import attrs
+
+from sora.core import limits
+from sora.core.bounded_cache import BoundedCache
+from sora.core.errors import BodyUnavailable, InUse, NoSuchMessage
+from sora.core.flags import FlagChangeMode
+from sora.core.ids import AccountId, MailboxId
+from sora.core.mailbox.inbox_snapshot import InboxSnapshot
+from sora.core.mailbox.names import INBOX
+from sora.core.mailbox.version import MailboxVersion, find_position
+from sora.core.value import value
+from sora.mail.selected.mailbox_state_cache import MailboxStateCache
+from sora.mime.parse import parse_message
+from sora.mime.text import cut_first_lines
+from sora.observe.storage_metrics import INBOX_LOCK_SECONDS
+from sora.storage.interfaces.mail_store import BodyReader, InboxLocks, MessageStore
+from sora.storage.interfaces.model import Actor, BodyRef, FetchRow, FetchWant, FlagChange, LocatedMessages
+from sora.storage.interfaces.search_columns import NumberColumn, NumberValues
+
+KEPT_MESSAGES: Final = 1_000_000
+"""Messages whose sizes a process caches, with 12 octets each."""
+GONE: Final = -1
+"""The size of a message that no longer exists."""
+
+
+class MailboxSizeCache:
+    """Cached sizes by mailbox; the least recently used mailboxes are dropped first."""
+
+    def __init__(self, messages: MessageStore, *, kept_max: int = KEPT_MESSAGES) -> None:
+        self._messages = messages
+        self._sizes = BoundedCache[MailboxId, tuple["array[int]", "array[int]"]](kept_max, lambda kept: len(kept[0]))
+
+    async def get_sizes(self, mailbox: MailboxId, uids: "array[int]") -> "array[int]":
+        """Return the size of each message, `GONE` if it no longer exists."""
+        if not uids:
+            return array("q")
+        cached_uids, sizes = self._sizes.get(mailbox) or (array("I"), array("q"))
+        if not cached_uids or cached_uids[-1] < uids[-1]:
+            # Copy them: other callers may be using the cached arrays.
+            cached_uids, sizes = cached_uids[:], sizes[:]
+            await self._extend(mailbox, cached_uids, sizes, uids[-1])
+        if cached_uids != uids:
+            size_by_uid = dict(zip(cached_uids, sizes, strict=True))
+            sizes = array("q", [size_by_uid.get(uid, GONE) for uid in uids])
+        if GONE in sizes:
+            self._sizes.drop(mailbox)
+        else:
+            self._sizes.put(mailbox, (uids, sizes))
+        return sizes
+
+    async def _extend(self, mailbox: MailboxId, known: "array[int]", sizes: "array[int]", last: int) -> None:
+        after = known[-1] if known else 0
+        while after < last:
+            page = await self._messages.read_search_column(
+                mailbox, NumberColumn.SIZE, after=after, uid_max=last, limit=limits.POP3_SIZES_PAGE
+            )
+            if not isinstance(page, NumberValues) or not page.uids:
+                return
+            known.extend(page.uids)
+            sizes.extend(page.values)
+            after = page.uids[-1]
+
+
+DELETED_KEYWORD: Final = "$POP3Deleted"
+"""The keyword of messages that POP3 hides after their deletion. Dovecot's manual suggests the same name."""
+LISTINGS_OCTETS_MAX: Final = 4_194_304
+"""Octets of answers to LIST and UIDL that a process caches."""
+LISTING_MESSAGES_MAX: Final = 2_000
+"""Answers about more messages are not cached: each has up to 30 octets per message."""
+_ListingAnswer = tuple[int, "array[int]", bytes]
+"""The UIDVALIDITY and UIDs of the inbox, and the answer about them."""
+_LOCK_TAKEN: Final = INBOX_LOCK_SECONDS.labels("pop3", "write", "success")
+_LOCK_REFUSED: Final = INBOX_LOCK_SECONDS.labels("pop3", "write", "refused")
+
+_DELETED_TEXT: Final = "message %d has been deleted by another program"
+AT_ONCE_MAX: Final = limits.WRITE_PIECE_MAX // 4
+"""Octets of a body that can be sent without waiting for the client: the most that stays in the output buffer."""
+
+
+@attrs.define
+class ReadAhead:
+    """Messages that were read in advance."""
+
+    last_number: int = 0
+    """The number of the last message that the client asked for."""
+    located: LocatedMessages = attrs.Factory(lambda: LocatedMessages(array("I")))
+    """The locations of some bodies."""
+    read_up_to: int = 0
+    """Bodies before this index of `located` have been read; at `next_read_at` the next ones are."""
+    next_read_at: int = 0
+    want: FetchWant | None = None
+    rows: dict[int, FetchRow] = attrs.Factory(dict)
+    """Rows for TOP."""
+
+
+@value
+class Maildrop:
+    """An account's inbox as one session sees it."""
+
+    account: AccountId
+    mailbox: MailboxId
+    snapshot: InboxSnapshot
+    named_elsewhere: bool = False
+    """Whether some messages have unique ids from another server."""
+    read_ahead: ReadAhead = attrs.Factory(ReadAhead)
+
+
+class Maildrops:
+    """Opens inboxes, reads their messages and deletes them."""
+
+    def __init__(
+        self,
+        mailbox_states: MailboxStateCache,
+        messages: MessageStore,
+        bodies: BodyReader,
+        *,
+        keep_deleted: bool = False,
+        locks: InboxLocks | None = None,
+    ) -> None:
+        """`keep_deleted`: messages that POP3 deletes stay in the inbox and are only hidden from POP3.
+
+        With `locks`, only one session at a time can open an inbox.
+        """
+        self._mailbox_states = mailbox_states
+        self._messages = messages
+        self._sizes = MailboxSizeCache(messages)
+        self._listings = BoundedCache[tuple[MailboxId, str], _ListingAnswer](
+            LISTINGS_OCTETS_MAX, lambda answer: len(answer[2])
+        )
+        """Answers to LIST and UIDL, by inbox and command. Sizes and unique ids of messages never change."""
+        self._bodies = bodies
+        self._keep_deleted = keep_deleted
+        self._locks = locks
+
+    async def open(self, account: AccountId) -> Maildrop:
+        """Open an inbox; takes one query, and one for the lock. Raises `InUse`. The caller must `close` it."""
+        if self._locks is None:
+            return await self._open_inbox(account)
+        began = time.monotonic()
+        is_locked = await self._locks.lock(account)
+        (_LOCK_TAKEN if is_locked else _LOCK_REFUSED).observe(time.monotonic() - began)
+        if not is_locked:
+            raise InUse("another session is using the inbox")
+        try:
+            return await self._open_inbox(account)
+        except BaseException:
+            self._locks.unlock(account)
+            raise
+
+    async def close(self, maildrop: Maildrop) -> None:
+        """Release the lock on the inbox. The request is sent even if the caller does not wait."""
+        if self._locks is not None:
+            await self._locks.unlock(maildrop.account)
+
+    async def _open_inbox(self, account: AccountId) -> Maildrop:
+        opened = await self._mailbox_states.open(account, INBOX, claim_recent=False)
+        try:
+            row, version = opened.row, opened.version
+        finally:
+            opened.close()
+        uids = _hide_deleted(version) if self._keep_deleted else version.uids
+        # The version may include own changes that the row does not count yet.
+        counted = row.highest_modseq == version.modseq and row.messages == len(uids)
+        return Maildrop(
+            account,
+            row.id,
+            InboxSnapshot(row.uid_validity, uids, row.size if counted else None),
+            row.has_foreign_unique_ids,
+        )
+
+    async def load_unique_ids(self, maildrop: Maildrop) -> None:
+        """Load the unique ids from another server, if there are any."""
+        if maildrop.named_elsewhere and not maildrop.snapshot.unique_ids:
+            maildrop.snapshot.unique_ids = await self._messages.read_foreign_unique_ids(maildrop.mailbox)
+
+    async def load_sizes(self, maildrop: Maildrop) -> None:
+        """Load the sizes of all messages."""
+        drop = maildrop.snapshot
+        if not drop.has_sizes:
+            drop.set_sizes(await self._sizes.get_sizes(maildrop.mailbox, drop.uids))
+
+    def get_listing_answer(self, maildrop: Maildrop, command: str) -> bytes | None:
+        """Return the cached answer to LIST or UIDL, or None."""
+        snapshot = maildrop.snapshot
+        if maildrop.named_elsewhere or not snapshot.is_complete:
+            return None
+        cached = self._listings.get((maildrop.mailbox, command))
+        return cached[2] if cached is not None and cached[:2] == (snapshot.uid_validity, snapshot.uids) else None
+
+    def keep_listing_answer(self, maildrop: Maildrop, command: str, answer: bytes) -> None:
+        """Cache the answer to LIST or UIDL for the next session."""
+        snapshot = maildrop.snapshot
+        if snapshot.is_complete and not maildrop.named_elsewhere:
+            self._listings.put((maildrop.mailbox, command), (snapshot.uid_validity, snapshot.uids, answer))
+
+    async def read_message(self, maildrop: Maildrop, number: int) -> bytes:
+        """Return a complete message. Raises `NoSuchMessage`, and the reason if it cannot be read."""
+        uid, ahead = maildrop.snapshot.find_uid(number), maildrop.read_ahead
+        at = find_position(ahead.located.uids, uid)
+        if at < 0:
+            ahead.located = await self._messages.locate_bodies(maildrop.mailbox, self._choose_uids(maildrop, number))
+            at = find_position(ahead.located.uids, uid)
+            if at < 0:
+                raise NoSuchMessage(_DELETED_TEXT % number)
+        ahead.last_number = number
+        self._read_ahead(ahead, at + 1)
+        return ahead.located.traces[at] + await self._read_body(ahead.located.get_body_ref(at))
+
+    def get_cached_message(self, maildrop: Maildrop, number: int) -> tuple[bytes, bytes, bytes] | None:
+        """Return a message as trace header, body and the body's hash if it is in memory, else None.
+
+        Raises `NoSuchMessage`.
+        """
+        ahead = maildrop.read_ahead
+        located = ahead.located
+        at = find_position(located.uids, maildrop.snapshot.find_uid(number))
+        if at < 0 or located.sizes[at] > AT_ONCE_MAX:
+            return None
+        hash = located.hashes[at]
+        body = self._bodies.find_in_memory(hash)
+        if body is None:
+            return None
+        ahead.last_number = number
+        if at >= ahead.next_read_at:
+            self._read_ahead(ahead, ahead.read_up_to)
+        return located.traces[at], body, hash
+
+    def _read_ahead(self, ahead: ReadAhead, start: int) -> None:
+        """Start to read bodies from an index on, while the client receives earlier ones."""
+        sizes, room, end = ahead.located.sizes, limits.POP3_READ_AHEAD_OCTETS_MAX, start
+        while end < len(sizes) and sizes[end] <= room:
+            room -= sizes[end]
+            end += 1
+        ahead.read_up_to, ahead.next_read_at = end, (start + end) // 2 if end < len(sizes) else end
+        if end > start:
+            self._bodies.prefetch(ahead.located, range(start, end))
+
+    def _choose_uids(self, maildrop: Maildrop, number: int) -> Sequence[int]:
+        """Return the UID of a message, and those of the next ones if the client reads message after message."""
+        more = limits.POP3_READ_AHEAD if number == maildrop.read_ahead.last_number + 1 else 1
+        return maildrop.snapshot.uids[number - 1 : number - 1 + more]
+
+    async def top(self, maildrop: Maildrop, number: int, lines: int) -> bytes:
+        """Return a message's header and the first `lines` of its body. Raises the errors of `read_message`."""
+        row = await self._fetch_row(
+            maildrop, number, FetchWant.HEADER if not lines else FetchWant.HEADER | FetchWant.BODY_REF
+        )
+        trace = row.trace or b""
+        if row.header is not None and not lines:
+            return trace + row.header
+        if row.ref is None:
+            # A very large header is not stored separately.
+            row = await self._fetch_row(maildrop, number, FetchWant.HEADER | FetchWant.BODY_REF)
+        data = await self._read_body(row.ref)
+        start = parse_message(data).parts[0].body_start if row.header is None else len(row.header)
+        return trace + cut_first_lines(data, start, lines)
+
+    async def _fetch_row(self, maildrop: Maildrop, number: int, want: FetchWant) -> FetchRow:
+        """Return a message's row; if the client reads message after message, further rows are fetched with it."""
+        uid = maildrop.snapshot.find_uid(number)
+        ahead = maildrop.read_ahead
+        row = ahead.rows.pop(uid, None) if ahead.want is want else None
+        if row is None:
+            rows = await self._messages.fetch(maildrop.mailbox, self._choose_uids(maildrop, number), want)
+            ahead.rows, ahead.want = {row.uid: row for row in rows}, want
+            row = ahead.rows.pop(uid, None)
+            if row is None:
+                raise NoSuchMessage(_DELETED_TEXT % number)
+        ahead.last_number = number
+        return row
+
+    async def _read_body(self, ref: BodyRef | None) -> bytes:
+        if ref is None:
+            raise BodyUnavailable("the message cannot be read now")
+        data = (await self._bodies.read_bodies([ref]))[ref.id]
+        if isinstance(data, Exception):
+            raise data
+        return data
+
+    async def delete_marked(self, maildrop: Maildrop, actor: Actor) -> int:
+        """Delete the marked messages in one transaction; return how many of them still existed."""
+        uids = maildrop.snapshot.marked_uids
+        if not uids:
+            return 0
+        if self._keep_deleted:
+            change = FlagChange(tuple(uids), FlagChangeMode.ADD, 0, (DELETED_KEYWORD,))
+            (stored,) = await self._messages.store_flags(maildrop.mailbox, [change])
+            return len(stored.columns.uids)
+        return len((await self._messages.remove(maildrop.mailbox, uids, actor))[1])
+
+
+def _hide_deleted(version: MailboxVersion) -> "array[int]":
+    word = DELETED_KEYWORD.lower()
+    hidden = {uid for uid, words in version.keywords.items() if word in map(str.lower, words)}
+    if not hidden:
+        return version.uids
+    return array("I", [uid for uid in version.uids if uid not in hidden])

@@ -1,0 +1,1 @@
+"""Stores new messages and uploads, one by one or in the batches of an import."""

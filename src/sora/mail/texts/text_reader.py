@@ -1,0 +1,350 @@
+"""Reads the headers and search texts that are not in the database: from text packs, or by parsing bodies."""
+
+import contextlib
+import copy
+import math
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Mapping, Sequence
+from typing import Any, Final, Self, TypeVar
+
+from blake3 import blake3
+from twisted.internet.defer import CancelledError, DeferredLock
+from twisted.logger import Logger
+
+from sora import aio
+from sora.core.bounded_cache import BoundedCache
+from sora.core.errors import (
+    BodyMissing,
+    BodyUnavailable,
+    Corrupt,
+    LimitReached,
+    ObjectStoreUnavailable,
+    SoraError,
+    Temporary,
+    TooCostly,
+)
+from sora.core.ids import BodyId, MailboxId
+from sora.mail.reading.message_reader import split_sizes
+from sora.mail.reading.part_reader import BackgroundRunner, run_at_once
+from sora.mail.storing.append import describe_minimally
+from sora.mime.describe import make_description
+from sora.mime.description import VERSION
+from sora.storage.disk.text_cache import TextCache
+from sora.storage.interfaces.mail_store import BodyReader
+from sora.storage.interfaces.model import BodyRef
+from sora.storage.interfaces.objects import ObjectStore
+from sora.storage.interfaces.texts import MappedTexts, TextGroup, TextPackObject, TextStore
+from sora.storage.seal import SealingKeyMissing
+from sora.storage.text_packs import (
+    BodyTexts,
+    TextSection,
+    TextTable,
+    compress_section,
+    decompress_section,
+    extract_texts,
+)
+
+log = Logger()
+T = TypeVar("T")
+
+_PACKS_AT_ONCE: Final = 4
+"""Packs that one request reads at the same time. Each takes up to 5 MB of memory."""
+_STORED_AT_ONCE: Final = 64
+_PARSED_AT_ONCE: Final = 256
+_PARSED_OCTETS_MAX: Final = 4_194_304
+"""Octets of bodies that are read together; a larger body is read alone."""
+_SLICE_SECONDS: Final = 0.005
+"""How long a request uses a thread before the others get their turn."""
+_HEADERS_IN_MEMORY: Final = 2_097_152
+"""Octets of the last header sections, for clients that fetch one header after the other."""
+
+
+class TextReader:
+    """Implements `storage.interfaces.texts.TextSource`."""
+
+    def __init__(
+        self,
+        texts: TextStore,
+        objects: ObjectStore,
+        bodies: BodyReader,
+        cache: TextCache | None,
+        *,
+        run_in_thread: Callable[..., Awaitable[Any]],
+        run_parsing: BackgroundRunner = run_at_once,
+    ) -> None:
+        self._texts = texts
+        self._objects = objects
+        self._bodies = bodies
+        self.cache = cache
+        self.run_in_thread = run_in_thread
+        self.run_parsing = run_parsing
+        """Parses bodies. A server replaces it once its parsing processes exist."""
+        self._headers: BoundedCache[str, bytes] = BoundedCache(_HEADERS_IN_MEMORY, len)
+
+    def with_body_reader(self, bodies: BodyReader) -> Self:
+        """Return a reader with the same caches that reads bodies in another way."""
+        other = copy.copy(self)
+        other._bodies = bodies
+        return other
+
+    @aio.returns_deferred
+    async def map_texts(
+        self,
+        mailbox: MailboxId,
+        uids: Sequence[int],
+        sections: Collection[TextSection],
+        *functions: Callable[[TextTable, int], T],
+        deadline: float = math.inf,
+        with_stored: bool = False,
+    ) -> MappedTexts[T]:
+        mapped: MappedTexts[T] = MappedTexts([{} for _ in functions])
+        unpacked: list[tuple[int, int]] = []
+        unreachable: list[tuple[int, int]] = []
+        damaged: dict[int, str] = {}
+        """The keys of packs that cannot be opened, by their bodies."""
+        turn = DeferredLock()
+
+        async def map_rows(table: TextTable, messages: Sequence[tuple[int, int]]) -> None:
+            # One short slice at a time, so that a costly request leaves the threads and the interpreter to others.
+            slices = _map_in_slices(table, messages, functions, mapped.values)
+            async with turn:
+                while time.monotonic() < deadline:
+                    if not await self.run_in_thread(next, slices, False):
+                        return
+            raise LimitReached("the search takes too long")
+
+        async def map_group(group: TextGroup) -> None:
+            messages = list(zip(group.uids, group.bodies, strict=True))
+            if group.pack is not None:
+                try:
+                    return await map_rows(await self._read_table(group.pack, sections, mapped), messages)
+                except Corrupt:
+                    damaged.update(dict.fromkeys(group.bodies, group.pack.key))
+                except ObjectStoreUnavailable as error:
+                    mapped.error = BodyUnavailable(f"the texts of older messages cannot be read now: {error}")
+                    return unreachable.extend(messages)
+            return unpacked.extend(messages)
+
+        groups = await self._texts.locate_texts(mailbox, uids)
+        await aio.run_for_each(groups, map_group, concurrency=_PACKS_AT_ONCE)
+        async for texts in self._read_stored_texts(mailbox, uids if with_stored else (), groups):
+            await map_rows(TextTable.from_texts(texts), [(uid, uid) for uid in texts])
+        # If another node has packed recent mail, this node still has its single texts.
+        async for messages, refs in self._find_body_portions(unreachable if self.has_cache else ()):
+            if texts := await self.run_in_thread(self._read_single_texts, refs):
+                await map_rows(TextTable.from_texts(texts), messages)
+        mapped.error = None if all(uid in mapped.values[0] for uid, _ in unreachable) else mapped.error
+        async for messages, refs in self._find_body_portions(unpacked):
+            texts, errors = await self.read_unpacked(refs, keep=len(unpacked) <= _PARSED_AT_ONCE)
+            # Waiting does not help a lost or damaged body, so callers go on without its texts.
+            passing = (error for error in errors.values() if not isinstance(error, BodyMissing | Corrupt))
+            mapped.error = mapped.error or next(passing, None)
+            # A node that cannot read the bodies either may only lack a sealing key, and could not replace the pack.
+            await self._request_checks({damaged[body] for body in texts if body in damaged})
+            await map_rows(TextTable.from_texts(texts), messages)
+        return mapped
+
+    async def _read_stored_texts(
+        self, mailbox: MailboxId, uids: Sequence[int], groups: Sequence[TextGroup]
+    ) -> AsyncIterator[dict[int, BodyTexts]]:
+        """Yield the texts in the database by UID, in portions. The messages of the `groups` have none there."""
+        stored = sorted(set(uids).difference(*[group.uids for group in groups]))
+        for start in range(0, len(stored), _STORED_AT_ONCE):
+            yield await self._texts.read_message_texts(mailbox, stored[start : start + _STORED_AT_ONCE])
+
+    async def _request_checks(self, keys: Collection[str]) -> None:
+        for key in keys:
+            with contextlib.suppress(SoraError):
+                await self._texts.request_check(key)
+
+    async def _find_body_portions(
+        self, messages: Sequence[tuple[int, int]]
+    ) -> AsyncIterator[tuple[Sequence[tuple[int, int]], Sequence[BodyRef]]]:
+        """Yield pages of (UID, body id), each time with as many of the page's bodies as may be read together."""
+        for start in range(0, len(messages), _PARSED_AT_ONCE):
+            page = messages[start : start + _PARSED_AT_ONCE]
+            refs = await self._texts.find_bodies([body for _, body in page])
+            for portion in split_sizes([ref.size for ref in refs], _PARSED_OCTETS_MAX):
+                yield page, refs[portion]
+
+    # ------------------------------------------------------------ packs
+
+    async def _read_table(
+        self, pack: TextPackObject, sections: Collection[TextSection], request: MappedTexts[Any]
+    ) -> TextTable:
+        """Return sections of a pack. A request that has met an unavailable object store uses only the caches."""
+        loaded = {}
+        for section in sections:
+            data = self._headers.get(pack.key) if section is TextSection.HEADERS else None
+            if data is None:
+                data = await self.run_in_thread(self._read_cached_section, pack.locate_section(section)[2])
+            if data is None:
+                if request.error is not None:
+                    raise ObjectStoreUnavailable("the object store does not answer")
+                data = await self._download_section(pack, section, keep=True)
+            if section is TextSection.HEADERS:
+                self._headers.put(pack.key, data)
+            loaded[section] = data
+        return TextTable(loaded)
+
+    async def read_sections(
+        self, pack: TextPackObject, sections: Collection[TextSection], *, downloads: bool
+    ) -> TextTable:
+        """Return sections of a pack, from the caches if possible. Raises `Corrupt`, `ObjectStoreUnavailable`."""
+        error = None if downloads else ObjectStoreUnavailable("the object store does not answer")
+        return await self._read_table(pack, sections, MappedTexts([], error))
+
+    async def read_frames(self, pack: TextPackObject) -> bytes:
+        """Return both sections of a pack, compressed. Raises `Corrupt`, `ObjectStoreUnavailable`."""
+        frames = []
+        for section in TextSection:
+            digest = pack.locate_section(section)[2]
+            if (frame := await self.run_in_thread(self._read_cached_frame, digest)) is None:
+                await self._download_section(pack, section, keep=True)
+                frame = await self.run_in_thread(self._read_cached_frame, digest)
+            if frame is None:
+                raise Corrupt(f"the local cache does not keep the text pack {pack.key}")
+            frames.append(frame)
+        return b"".join(frames)
+
+    async def read_pack(self, pack: TextPackObject) -> TextTable:
+        """Return a whole pack from the object store. Raises `Corrupt` if it is missing or cannot be opened."""
+        return TextTable({section: await self._download_section(pack, section, keep=False) for section in TextSection})
+
+    def _read_cached_frame(self, digest: bytes) -> bytes | None:
+        frame = self.cache and self.cache.read(digest.hex())
+        return frame if frame and blake3(frame).digest() == digest else None
+
+    def _read_cached_section(self, digest: bytes) -> bytes | None:
+        frame = self._read_cached_frame(digest)
+        return frame and decompress_section(frame)
+
+    async def _download_section(self, pack: TextPackObject, section: TextSection, *, keep: bool) -> bytes:
+        start, length, digest = pack.locate_section(section)
+        try:
+            frame = await self._objects.get_range(pack.key, start, length)
+        except SealingKeyMissing as error:
+            # The key may be gone for good, and the bodies may have another one.
+            raise Corrupt(f"the text pack {pack.key} cannot be opened: {error}") from None
+
+        def open_frame() -> bytes:
+            if frame is None or blake3(frame).digest() != digest:
+                raise Corrupt(f"the text pack {pack.key} is {'missing' if frame is None else 'damaged'}")
+            if keep and self.cache is not None:
+                self.cache.write(digest.hex(), frame)
+            return decompress_section(frame)
+
+        data: bytes = await self.run_in_thread(open_frame)
+        return data
+
+    async def encode_pack(self, key: str, texts: Mapping[int, BodyTexts]) -> tuple[TextPackObject, bytes]:
+        """Return a pack with these texts and its octets, and put its sections into the local cache."""
+
+        def encode() -> tuple[TextPackObject, bytes]:
+            frames = [compress_section(section, texts) for section in TextSection]
+            digests = [blake3(frame).digest() for frame in frames]
+            if self.cache is not None:
+                for digest, frame in zip(digests, frames, strict=True):
+                    self.cache.write(digest.hex(), frame)
+            data = b"".join(frames)
+            return TextPackObject(key, len(frames[0]), len(data), *digests), data
+
+        encoded: tuple[TextPackObject, bytes] = await self.run_in_thread(encode)
+        return encoded
+
+    async def forget(self, pack: TextPackObject | None, refs: Sequence[BodyRef] = ()) -> None:
+        """Delete a former object of a pack, and the single texts of bodies, from the local cache."""
+        names = [_name_single_texts(ref) for ref in refs]
+        if pack is not None:
+            names += [pack.headers_hash.hex(), pack.bodies_hash.hex(), pack.index_name]
+        if (cache := self.cache) is not None:
+            await self.run_in_thread(lambda: list(map(cache.delete, names)))
+
+    def purge(self) -> None:
+        """Empty the caches; the files are deleted in the background."""
+        self._headers.drop_where(lambda _: True)
+        if self.cache is not None:
+            aio.start(self.run_in_thread(self.cache.trim, 0))
+
+    # ------------------------------------------------------------ bodies that are in no pack
+
+    @property
+    def has_cache(self) -> bool:
+        """Whether texts are cached on the local disk."""
+        return self.cache is not None
+
+    async def read_unpacked(
+        self, refs: Sequence[BodyRef], *, keep: bool
+    ) -> tuple[dict[int, BodyTexts], dict[BodyId, Exception]]:
+        """Return the texts of bodies from the local cache or by parsing them, and why others cannot be read.
+
+        `keep`: put the parsed texts into the cache.
+        """
+        texts: dict[int, BodyTexts] = await self.run_in_thread(self._read_single_texts, refs)
+        errors: dict[BodyId, Exception] = {}
+        missing = [ref for ref in refs if ref.id not in texts]
+        for portion in split_sizes([ref.size for ref in missing], _PARSED_OCTETS_MAX):
+            for id, outcome in (await self._bodies.read_bodies(missing[portion])).items():
+                if isinstance(outcome, Exception):
+                    errors[id] = outcome
+                    continue
+                try:
+                    texts[id] = await self.parse_texts(id, outcome)
+                except (CancelledError, Temporary):
+                    raise
+                except Exception as error:  # noqa: BLE001 - a fault of the parser with one body must not stop the others
+                    errors[id] = error
+        if keep and missing:
+            await self.run_in_thread(self._write_single_texts, [ref for ref in missing if ref.id in texts], texts)
+        return texts, errors
+
+    async def parse_texts(self, body: BodyId, raw: bytes) -> BodyTexts:
+        """Return the texts of a body, without those of its attachments."""
+        try:
+            return extract_texts(await self.run_parsing(make_description, raw))
+        except TooCostly as error:
+            log.warn(
+                "searches find only the beginning of body {body}: {error}",
+                event="texts-minimal",
+                body=body,
+                error=error,
+            )
+            return extract_texts(await describe_minimally(raw, self.run_parsing))
+
+    def _read_single_texts(self, refs: Sequence[BodyRef]) -> dict[int, BodyTexts]:
+        texts: dict[int, BodyTexts] = {}
+        for ref in refs:
+            if self.cache is not None and (data := self.cache.read(_name_single_texts(ref))):
+                end = 4 + int.from_bytes(data[:4], "little")
+                with contextlib.suppress(Corrupt):
+                    sections = decompress_section(data[4:end]), decompress_section(data[end:])
+                    texts[ref.id] = TextTable(dict(zip(TextSection, sections, strict=True))).get_texts(0)
+        return texts
+
+    def _write_single_texts(self, refs: Sequence[BodyRef], texts: Mapping[int, BodyTexts]) -> None:
+        if self.cache is not None:
+            for ref in refs:
+                headers, bodies = (compress_section(section, {0: texts[ref.id]}) for section in TextSection)
+                self.cache.write(_name_single_texts(ref), len(headers).to_bytes(4, "little") + headers + bodies)
+
+
+def _map_in_slices(
+    table: TextTable,
+    messages: Sequence[tuple[int, int]],
+    functions: Sequence[Callable[[TextTable, int], T]],
+    values: Sequence[dict[int, T]],
+) -> Iterator[bool]:
+    """Put each function's results for the messages in the table into its `values`; yield True after each slice."""
+    pause_at = time.monotonic() + _SLICE_SECONDS
+    rows = [(uid, table.rows[body]) for uid, body in messages if body in table.rows]
+    for function, results in zip(functions, values, strict=True):
+        for uid, row in rows:
+            results[uid] = function(table, row)
+            if time.monotonic() > pause_at:
+                yield True
+                pause_at = time.monotonic() + _SLICE_SECONDS
+
+
+def _name_single_texts(ref: BodyRef) -> str:
+    """Return the name of the cached texts of one body. Another version of the parser makes other texts."""
+    return f"{ref.hash.hex()}.{VERSION}"
