@@ -6,7 +6,7 @@ import sys
 
 from twisted.trial import unittest
 
-from sora.servers.jmap import budget
+from sora.servers.jmap.calls import budget
 from sora.servers.jmap.table import METHODS
 from tests.cost.entry_points import find_entry_points
 from tests.cost.expressions import find_expressions

@@ -9,8 +9,8 @@ from sora.core.flags import DRAFT, FLAGGED, SEEN, FlagChangeMode
 from sora.core.mailbox import version
 from sora.mail.emails import account_view_cache, email_columns, email_list, view_changes
 from sora.mail.emails.account_view_cache import AccountViewCache
-from sora.servers.jmap import email_query
-from sora.servers.jmap.kept_queries import KeptQueries
+from sora.servers.jmap.calls.kept_queries import KeptQueries
+from sora.servers.jmap.email import email_query
 from sora.storage.interfaces.model import FlagChange
 from tests.unit.servers.jmap import test_changes
 from tests.unit.servers.user_api.user_api_case import ANN

@@ -29,7 +29,7 @@ from sora.servers.http.autoconfig import SharedPortResponder
 from sora.servers.http.connection_limits import HttpConnectionLimits
 from sora.servers.http.memory import SendingMemory
 from sora.servers.http.server import HttpServerLimits, RequestHandler
-from sora.servers.jmap.context import JmapServices, WebPushServices
+from sora.servers.jmap.calls.context import JmapServices, WebPushServices
 from sora.servers.jmap.responder import JmapResponder
 from sora.servers.use_cases.caller import RunInThread, UserEventListener, UserServices
 from sora.servers.user_api.calls import UserApiCallHandler

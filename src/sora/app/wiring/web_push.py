@@ -40,8 +40,8 @@ def make_web_push_job(services: ServerServices) -> WebPushSender | None:
     if not section.enabled or not configuration.list_started_servers(USER_API):
         return None
     # Only servers with JMAP need these modules.
-    from sora.servers.jmap.account_states import list_shared_states, list_states, write_object_states
-    from sora.servers.jmap.quotas import read_quotas
+    from sora.servers.jmap.push.account_states import list_shared_states, list_states, write_object_states
+    from sora.servers.jmap.settings.quotas import read_quotas
 
     # The state of quotas is that of an account's own limits, also for an administrator.
     quotas, key = QuotaUseCases(store.quotas, store.accounts), services.token_key

@@ -16,10 +16,10 @@ from sora.protocols.jmap.blob_data import DEFAULT_PROPERTIES, check_blob_propert
 from sora.protocols.jmap.errors import MethodError, SetError
 from sora.protocols.jmap.json_text import measure_json
 from sora.protocols.jmap.object_ids import ObjectKind, read_blob_id, write_id
-from sora.servers.jmap.blobs import DEFAULT_MEDIA_TYPE, choose_media_type, read_blob
-from sora.servers.jmap.context import BLOB, CORE, MAIL, JmapContext, JmapMethod
-from sora.servers.jmap.error_mapping import make_set_error
-from sora.servers.jmap.objects import SetResult, check_count, check_create
+from sora.servers.jmap.calls.blobs import DEFAULT_MEDIA_TYPE, choose_media_type, read_blob
+from sora.servers.jmap.calls.context import BLOB, CORE, MAIL, JmapContext, JmapMethod
+from sora.servers.jmap.calls.error_mapping import make_set_error
+from sora.servers.jmap.calls.objects import SetResult, check_count, check_create
 
 REFERRING_TYPES: Final = {"Email": MAIL, "Thread": MAIL, "Mailbox": MAIL}
 """The capabilities of the types whose objects Blob/lookup finds."""

@@ -21,11 +21,11 @@ from sora.protocols.jmap.states import (
     write_mailbox_state,
     write_query_state,
 )
-from sora.servers.jmap.context import MAIL, JmapContext, JmapMethod
-from sora.servers.jmap.email_query import find_emails, parse_search
-from sora.servers.jmap.mailboxes import COUNTS, find_mailboxes, make_known_mailboxes
-from sora.servers.jmap.objects import read_as_given
-from sora.servers.jmap.threads import list_thread
+from sora.servers.jmap.calls.context import MAIL, JmapContext, JmapMethod
+from sora.servers.jmap.calls.objects import read_as_given
+from sora.servers.jmap.email.email_query import find_emails, parse_search
+from sora.servers.jmap.email.threads import list_thread
+from sora.servers.jmap.mailbox.mailboxes import COUNTS, find_mailboxes, make_known_mailboxes
 
 
 def _read_count(value: Any) -> int:

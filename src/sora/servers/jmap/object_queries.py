@@ -3,10 +3,10 @@
 from collections.abc import Callable, Mapping
 from typing import Any, ClassVar
 
+from sora.servers.jmap.calls.context import JmapContext, JmapMethod
+from sora.servers.jmap.calls.objects import QueryObjects, SortKey, answer_query, find_objects
 from sora.servers.jmap.changes import GetQueryChanges, answer_query_changes, make_cannot_calculate_error
-from sora.servers.jmap.context import JmapContext, JmapMethod
 from sora.servers.jmap.object_types import JsonObject, ObjectType, read_state
-from sora.servers.jmap.objects import QueryObjects, SortKey, answer_query, find_objects
 
 
 class QueriedObjectType(ObjectType):

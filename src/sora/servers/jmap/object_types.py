@@ -11,10 +11,9 @@ from sora.core.errors import SoraError
 from sora.core.ids import AccountId
 from sora.protocols.jmap.errors import MethodError, SetError, invalid_properties
 from sora.protocols.jmap.patches import apply_patch
-from sora.servers.jmap.changes import GetChanges, make_cannot_calculate_error
-from sora.servers.jmap.context import JmapContext, JmapMethod
-from sora.servers.jmap.error_mapping import make_set_error
-from sora.servers.jmap.objects import (
+from sora.servers.jmap.calls.context import JmapContext, JmapMethod
+from sora.servers.jmap.calls.error_mapping import make_set_error
+from sora.servers.jmap.calls.objects import (
     GetObjects,
     SetObjects,
     SetResult,
@@ -23,6 +22,7 @@ from sora.servers.jmap.objects import (
     check_set,
     choose_properties,
 )
+from sora.servers.jmap.changes import GetChanges, make_cannot_calculate_error
 
 JsonObject = dict[str, Any]
 _STATE_DIGITS_MAX: Final = 18

@@ -11,11 +11,11 @@ from sora.core.text import fold_letters
 from sora.protocols.jmap.arguments import read_moment, read_string, read_strings, write_moment
 from sora.protocols.jmap.mailbox_rights import show_rights
 from sora.protocols.jmap.object_ids import ObjectKind, parse_id, write_id
-from sora.servers.jmap.context import PRINCIPALS, JmapContext
-from sora.servers.jmap.mailbox_sharing import EVERYONE, write_principal_id
+from sora.servers.jmap.calls.context import PRINCIPALS, JmapContext
+from sora.servers.jmap.calls.objects import QueryObjects
+from sora.servers.jmap.mailbox.mailbox_sharing import EVERYONE, write_principal_id
 from sora.servers.jmap.object_queries import QueriedObjectType
 from sora.servers.jmap.object_types import JsonObject
-from sora.servers.jmap.objects import QueryObjects
 from sora.servers.jmap.session import show_accounts
 from sora.storage.interfaces.grants import ANYONE, GROUP_PREFIX, DomainPrincipal, ShareNotification
 

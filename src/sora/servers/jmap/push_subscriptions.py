@@ -25,9 +25,9 @@ from sora.protocols.jmap.arguments import (
 )
 from sora.protocols.jmap.errors import MethodError, SetError, invalid_properties
 from sora.protocols.jmap.web_push import decode_base64url, read_client_key
-from sora.servers.jmap.context import CORE, JmapContext, JmapMethod, WebPushServices
-from sora.servers.jmap.error_mapping import make_set_error
-from sora.servers.jmap.objects import SetResult, check_count, choose_properties
+from sora.servers.jmap.calls.context import CORE, JmapContext, JmapMethod, WebPushServices
+from sora.servers.jmap.calls.error_mapping import make_set_error
+from sora.servers.jmap.calls.objects import SetResult, check_count, choose_properties
 from sora.storage.interfaces.push_subscriptions import PushSubscription, SubscriptionOwner, TooManyNewSubscriptions
 
 LIFETIME_MAX: Final = timedelta(days=7)

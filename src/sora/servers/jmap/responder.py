@@ -44,12 +44,13 @@ from sora.servers.http.operation_runner import OPERATION_TIMEOUT, check_body_kep
 from sora.servers.http.problem import CONTENT_TYPE, RequestProblem
 from sora.servers.http.routes import OPTIONS
 from sora.servers.http.server import RequestHandler
-from sora.servers.jmap.account_states import AccountFollower, StateListener
-from sora.servers.jmap.blobs import choose_media_type, read_blob
-from sora.servers.jmap.budget import SMALL_ANSWER_MAX
-from sora.servers.jmap.context import JmapContext, JmapServices
-from sora.servers.jmap.event_source import answer_events
-from sora.servers.jmap.runner import MethodRunner
+from sora.servers.jmap.calls.blobs import choose_media_type, read_blob
+from sora.servers.jmap.calls.budget import SMALL_ANSWER_MAX
+from sora.servers.jmap.calls.context import JmapContext, JmapServices
+from sora.servers.jmap.calls.runner import MethodRunner
+from sora.servers.jmap.push.account_states import AccountFollower, StateListener
+from sora.servers.jmap.push.event_source import answer_events
+from sora.servers.jmap.push.websocket import JmapWebSocket, make_handshake
 from sora.servers.jmap.session import (
     API_PATH,
     CONNECTION_CAPABILITIES,
@@ -63,7 +64,6 @@ from sora.servers.jmap.session import (
     show_session,
 )
 from sora.servers.jmap.table import CAPABILITIES, METHODS
-from sora.servers.jmap.websocket import JmapWebSocket, make_handshake
 from sora.servers.use_cases.caller import AnonymousCaller, SignedInCaller, make_user
 from sora.servers.use_cases.client_origin import identify_visitor
 from sora.servers.use_cases.downloads import make_content_answer

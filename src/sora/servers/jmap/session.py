@@ -15,7 +15,7 @@ from sora.protocols.jmap.limits import make_submission_capability
 from sora.protocols.jmap.object_ids import ObjectKind, write_id
 from sora.servers.http.exchange import HttpRequestData
 from sora.servers.jmap.blob_methods import REFERRING_TYPES
-from sora.servers.jmap.context import (
+from sora.servers.jmap.calls.context import (
     ACCOUNT,
     BLOB,
     CONTACTS,
@@ -31,7 +31,7 @@ from sora.servers.jmap.context import (
     is_read_only,
     write_account_id,
 )
-from sora.servers.jmap.sieve_scripts import describe_sieve
+from sora.servers.jmap.settings.sieve_scripts import describe_sieve
 from sora.servers.use_cases.caller import SignedInCaller
 
 SESSION_PATH: Final = "/.well-known/jmap"

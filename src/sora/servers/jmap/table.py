@@ -2,35 +2,30 @@
 
 from typing import Any, Final
 
-from sora.servers.jmap import (
-    account_access,
-    blob_methods,
-    changes,
+from sora.servers.jmap import blob_methods, changes, push_subscriptions
+from sora.servers.jmap.calls.context import CORE, SHARE, JmapContext, JmapMethod
+from sora.servers.jmap.contacts.address_books import AddressBooks
+from sora.servers.jmap.contacts.contact_cards import ContactCards
+from sora.servers.jmap.email import (
     deleted_emails,
     email_copy,
     email_import,
     email_query,
     email_set,
     emails,
-    forward,
-    mailbox_set,
-    mailboxes,
-    push_subscriptions,
-    quotas,
-    receipts,
     search_snippets,
     threads,
 )
-from sora.servers.jmap.account_access import AppPasswords
-from sora.servers.jmap.address_books import AddressBooks
-from sora.servers.jmap.contact_cards import ContactCards
-from sora.servers.jmap.context import CORE, SHARE, JmapContext, JmapMethod
-from sora.servers.jmap.identities import Identities
+from sora.servers.jmap.mailbox import mailbox_set, mailboxes
 from sora.servers.jmap.object_types import ObjectType
 from sora.servers.jmap.principals import Principals, ShareNotifications
-from sora.servers.jmap.sieve_scripts import SieveScripts
-from sora.servers.jmap.submissions import Submissions
-from sora.servers.jmap.vacation_response import VacationResponses
+from sora.servers.jmap.settings import account_access, forward, quotas
+from sora.servers.jmap.settings.account_access import AppPasswords
+from sora.servers.jmap.settings.sieve_scripts import SieveScripts
+from sora.servers.jmap.settings.vacation_response import VacationResponses
+from sora.servers.jmap.submission import receipts
+from sora.servers.jmap.submission.identities import Identities
+from sora.servers.jmap.submission.submissions import Submissions
 
 
 async def echo(context: JmapContext, command: dict[str, Any]) -> dict[str, Any]:

@@ -23,7 +23,7 @@ from sora.servers.http.exchange import HttpAnswer, HttpRequestData
 from sora.servers.http.operation_runner import encode_json, make_error_answer
 from sora.servers.http.problem import RequestProblem
 from sora.servers.http.server import RequestHandler
-from sora.servers.jmap.context import CORE, MAIL
+from sora.servers.jmap.calls.context import CORE, MAIL
 from sora.servers.jmap.session import API_PATH, UPLOAD_PATH
 from sora.servers.use_cases.browser_sign_in import BrowserSignIn
 from sora.servers.use_cases.caller import AnonymousCaller, UserServices

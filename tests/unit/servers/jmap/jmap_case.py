@@ -13,7 +13,7 @@ from sora.mail.quota import QuotaUseCases
 from sora.mail.storing.uploaded_blobs import BlobKeeper
 from sora.protocols.jmap.limits import JmapLimits
 from sora.servers.http.connection_limits import HttpConnectionLimits
-from sora.servers.jmap.context import JmapServices
+from sora.servers.jmap.calls.context import JmapServices
 from sora.servers.jmap.responder import JmapResponder
 from sora.servers.jmap.table import CAPABILITIES
 from sora.servers.user_api.calls import UserApiCallHandler

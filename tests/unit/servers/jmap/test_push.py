@@ -7,7 +7,7 @@ import attrs
 
 from sora.protocols.jmap.web_push import ApplicationServerKey, PushDestinations
 from sora.servers.jmap import push_subscriptions
-from sora.servers.jmap.context import WebPushServices
+from sora.servers.jmap.calls.context import WebPushServices
 from tests.contract.push_subscriptions import SUBSCRIPTION
 from tests.unit.servers.jmap.jmap_case import CORE, JmapTestCase
 from tests.unit.servers.user_api.user_api_case import ANN

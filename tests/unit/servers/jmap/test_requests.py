@@ -8,7 +8,7 @@ import attrs
 from sora.core.flags import DELETED, FlagChangeMode
 from sora.mail.emails import account_view
 from sora.protocols.jmap.limits import JmapLimits
-from sora.servers.jmap import email_query, email_sorting, emails
+from sora.servers.jmap.email import email_query, email_sorting, emails
 from sora.storage.interfaces.model import FlagChange
 from tests.unit.servers.admin_api.api_case import HttpResponse
 from tests.unit.servers.jmap.jmap_case import CORE, MAIL, JmapTestCase

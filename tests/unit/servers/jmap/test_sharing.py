@@ -8,7 +8,7 @@ import attrs
 from sora.config.sharing import SharedMailboxesSection
 from sora.core.flags import FLAGGED, FlagChangeMode
 from sora.core.rights import RightsEdit, format_rights, parse_right_words, parse_rights
-from sora.servers.jmap.context import PRINCIPALS, SHARE
+from sora.servers.jmap.calls.context import PRINCIPALS, SHARE
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import FlagChange, NewMailbox
 from tests.unit.servers.jmap.jmap_case import CORE, MAIL, JmapTestCase

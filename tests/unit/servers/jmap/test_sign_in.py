@@ -12,13 +12,13 @@ from sora.auth.networks import LOOPBACK
 from sora.protocols.jmap.arguments import write_moment
 from sora.protocols.jmap.limits import JmapLimits
 from sora.servers.http.exchange import HttpRequestData
-from sora.servers.jmap.account_states import SIGN_IN_CHECK_INTERVAL
+from sora.servers.jmap.push.account_states import SIGN_IN_CHECK_INTERVAL
 from sora.servers.use_cases.client_origin import identify_visitor
 from tests.unit.servers.admin_api.api_case import parse_responses, request
 from tests.unit.servers.jmap.jmap_case import CORE, JmapTestCase, basic
-from tests.unit.servers.jmap.test_events import Listener
+from tests.unit.servers.jmap.push.test_events import Listener
+from tests.unit.servers.jmap.push.test_websocket import WebSocketClient
 from tests.unit.servers.jmap.test_reading import RAW
-from tests.unit.servers.jmap.test_websocket import WebSocketClient
 from tests.unit.servers.user_api.test_events import EventStreamClient
 from tests.unit.servers.user_api.user_api_case import ANN, PASSWORD
 

@@ -1,0 +1,1 @@
+"""What all method calls share: their runner, context, budget, arguments, errors and blobs."""

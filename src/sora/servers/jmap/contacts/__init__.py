@@ -1,0 +1,1 @@
+"""The methods of address books and contact cards (RFC 9610)."""

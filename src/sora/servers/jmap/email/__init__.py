@@ -1,0 +1,1 @@
+"""The methods of Emails, threads and search snippets (RFC 8621 3 to 5)."""

@@ -1,0 +1,1 @@
+"""The methods of mailboxes (RFC 8621 2), and their sharing."""

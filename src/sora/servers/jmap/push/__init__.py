@@ -1,0 +1,1 @@
+"""Tells connected clients of new states, by Server-Sent Events or WebSocket."""

@@ -1,0 +1,1 @@
+"""The methods that send mail: identities, submissions and read receipts."""

@@ -1,0 +1,164 @@
+"""JMAP: state changes pushed over an EventSource connection."""
+
+import json
+from typing import Any
+
+from twisted.internet.error import ConnectionDone
+from twisted.python.failure import Failure
+
+from sora.servers.jmap.push.account_states import GATHER_TIME
+from sora.servers.jmap.push.event_source import SILENCE_MAX
+from tests.unit.servers.admin_api.api_case import request
+from tests.unit.servers.jmap.jmap_case import JmapTestCase, basic
+from tests.unit.servers.jmap.test_reading import RAW
+from tests.unit.servers.jmap.test_sharing import SharedAccountTestCase, raw
+from tests.unit.servers.user_api.user_api_case import ANN, BOB
+
+
+class Listener:
+    """A client that listens."""
+
+    def __init__(self, test: JmapTestCase, query: str = "types=*&closeafter=no&ping=0", last: str = "") -> None:
+        self.protocol, self.transport = test.connect()
+        headers = {"Authorization": basic(), **({"Last-Event-ID": last} if last else {})}
+        self.protocol.dataReceived(request("GET", f"/jmap/events?{query}", key=None, headers=headers))
+        head, _, body = bytes(self.transport.value()).partition(b"\r\n\r\n")
+        self.status = int(head.split()[1])
+        self.last = ""
+        self.transport.clear()
+        self.transport.write(body)
+
+    def read(self) -> list[tuple[str, Any]]:
+        """Return the names and the data of the events since the last time."""
+        octets, text = self.transport.value(), b""
+        self.transport.clear()
+        while octets:
+            size, _, octets = octets.partition(b"\r\n")
+            text += octets[: int(size, 16)]
+            octets = octets[int(size, 16) + 2 :]
+        events = []
+        for block in text.decode().split("\n\n"):
+            fields = dict(line.split(": ", 1) for line in block.split("\n") if ": " in line)
+            self.last = fields.get("id", self.last)
+            if "data" in fields:
+                events.append((fields["event"], json.loads(fields["data"])))
+        return events
+
+    @property
+    def is_open(self) -> bool:
+        return not self.transport.disconnecting
+
+    def leave(self) -> None:
+        self.protocol.connectionLost(Failure(ConnectionDone()))
+
+
+class EventTests(JmapTestCase):
+    """Push for the client's own account."""
+
+    def listen(self, *args: Any, **given: Any) -> Listener:
+        listener = Listener(self, *args, **given)
+        self.addCleanup(lambda: listener.protocol.transport and listener.leave())
+        return listener
+
+    def test_jmap_pushes_a_statechange_event_as_soon_as_mail_arrives(self) -> None:
+        listener = self.listen()
+        self.assertEqual(listener.read(), [])
+        self.upload(RAW)
+        [(name, data)] = listener.read()
+        self.assertEqual((name, data["@type"]), ("state", "StateChange"))
+        states = data["changed"][self.account_id]
+        self.assertEqual(sorted(states), ["Email", "EmailDelivery", "Mailbox", "Thread"])
+        self.assertEqual(states["Email"], self.method("Email/get", ids=[])["state"])
+        self.assertEqual(states["Mailbox"], self.method("Mailbox/get", ids=[])["state"])
+
+    def test_jmap_sends_only_one_push_for_a_burst_of_keyword_changes(self) -> None:
+        self.upload(RAW)
+        [id] = self.emails()
+        listener = self.listen("types=Email,EmailDelivery&closeafter=no&ping=0")
+        for keyword in "abc":
+            self.method("Email/set", update={id: {f"keywords/{keyword}": True}})
+        self.assertEqual(len(listener.read()), 1)
+        self.clock.advance(GATHER_TIME)
+        [(_, data)] = listener.read()
+        self.assertEqual(list(data["changed"][self.account_id]), ["Email"])
+
+    def test_jmap_event_source_sends_a_reconnecting_client_the_changes_since_its_last_event_id(self) -> None:
+        listener = self.listen()
+        self.upload(RAW)
+        listener.read()
+        listener.leave()
+        back = self.listen(last=listener.last)
+        self.assertEqual(back.read(), [])
+        back.leave()
+        self.method("Mailbox/set", create={"k": {"name": "new"}})
+        self.assertEqual(len(self.listen(last=listener.last).read()), 1)
+
+    def test_jmap_event_source_with_closeafter_ends_after_the_first_event(self) -> None:
+        listener = self.listen("types=*&closeafter=state&ping=0")
+        self.upload(RAW)
+        self.assertEqual(len(listener.read()), 1)
+        self.assertEqual(self.services.event_listeners, set())
+
+    def test_jmap_event_source_enforces_a_minimum_ping_interval(self) -> None:
+        listener, silent = self.listen("types=*&closeafter=no&ping=1"), self.listen()
+        self.clock.advance(10)
+        self.assertEqual(listener.read(), [("ping", {"interval": 10})])
+        self.clock.advance(SILENCE_MAX - 10)
+        self.assertIn(b":\n\n", silent.transport.value())
+
+    def test_jmap_event_source_sends_no_events_for_the_mail_of_another_user(self) -> None:
+        listener = self.listen()
+        token = self.sign_in(BOB)
+        self.call_ok("POST", "/mailboxes/INBOX/messages", RAW, token=token)
+        self.assertEqual(listener.read(), [])
+        self.successResultOf(self.store.accounts.set_password(self.ids[ANN], None))
+        self.clock.advance(GATHER_TIME)
+        self.clock.advance(30)
+        self.assertEqual(self.services.event_listeners, set())
+
+    def test_jmap_event_source_answers_invalid_query_parameters_with_400(self) -> None:
+        for query in ("closeafter=never", "ping=often"):
+            self.assertEqual(self.listen(query).status, 400)
+
+
+class SharedEventTests(SharedAccountTestCase):
+    """Push for mailboxes that other users share."""
+
+    def listen(self) -> Listener:
+        listener = Listener(self)
+        self.addCleanup(lambda: listener.protocol.transport and listener.leave())
+        return listener
+
+    def read_pushed_types(self, listener: Listener) -> dict[str, list[str]]:
+        """Return the types whose states were pushed, by account."""
+        self.clock.advance(GATHER_TIME)
+        found: dict[str, list[str]] = {}
+        for _, data in listener.read():
+            for account, states in data["changed"].items():
+                found.setdefault(account, []).extend(sorted(states))
+        return found
+
+    def test_jmap_pushes_changes_of_another_users_mailbox_only_if_that_mailbox_is_shared(self) -> None:
+        listener = self.listen()
+        self.call_ok("POST", "/mailboxes/INBOX/messages", raw(7), token=self.bobs_token)
+        self.assertEqual(self.read_pushed_types(listener), {})
+        self.call_ok("POST", "/mailboxes/Plans/messages", raw(8), token=self.bobs_token)
+        self.assertEqual(self.read_pushed_types(listener), {self.bob: ["Email", "EmailDelivery", "Mailbox", "Thread"]})
+
+    def test_jmap_pushes_a_change_of_sharing_rights(self) -> None:
+        listener = self.listen()
+        self.share("")
+        self.assertEqual(self.read_pushed_types(listener), {self.account_id: ["Mailbox", "ShareNotification"]})
+        self.share("lr")
+        self.assertIn(self.bob, self.read_pushed_types(listener))
+        self.share("l")
+        self.call_ok("POST", "/mailboxes/Plans/messages", raw(9), token=self.bobs_token)
+        self.read_pushed_types(listener)
+        self.call_ok("POST", "/mailboxes/Plans/messages", raw(10), token=self.bobs_token)
+        self.assertEqual(self.read_pushed_types(listener), {})
+
+    def test_creating_an_account_pushes_a_new_jmap_principal_state(self) -> None:
+        self.method("Principal/get", ids=[])
+        listener = self.listen()
+        self.successResultOf(self.store.accounts.create("carol@example.org", None, []))
+        self.assertEqual(self.read_pushed_types(listener), {self.account_id: ["Principal"]})
