@@ -1,1 +1,1 @@
-"""The dashboard: a web page that shows operators the state of the server."""
+"""Serves the admin page, whose scripts are in `admin_page`, and signs administrators in to it."""

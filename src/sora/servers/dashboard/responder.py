@@ -53,12 +53,12 @@ _REDIRECTS: Final = {"/": b"dashboard", f"{PAGE_PATH}/": b"../dashboard"}
 
 
 def _read_file(name: str) -> bytes:
-    return files("sora").joinpath(name if name.startswith(_SHARED_FOLDER) else f"servers/dashboard/{name}").read_bytes()
+    return files("sora").joinpath(name if name.startswith(_SHARED_FOLDER) else f"admin_page/{name}").read_bytes()
 
 
 def list_languages() -> list[str]:
     """Return the languages in which the page has texts."""
-    names = (path.name for path in files("sora").joinpath("servers/dashboard/texts").iterdir())
+    names = (path.name for path in files("sora").joinpath("admin_page/texts").iterdir())
     return sorted(name.removesuffix(".js") for name in names if name.endswith(".js"))
 
 

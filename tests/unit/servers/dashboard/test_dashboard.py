@@ -8,7 +8,6 @@ from twisted.internet.error import ConnectionDone
 from twisted.python.failure import Failure
 
 from sora.auth.networks import LOOPBACK
-from sora.servers import dashboard
 from sora.servers.dashboard.people import AdminPagePeople
 from sora.servers.dashboard.responder import PAGE_PATH, DashboardResponder, list_languages, read_page_files
 from sora.servers.http.appearance import PageAppearance, PagePicture
@@ -18,7 +17,7 @@ from tests.unit.servers.admin_api.api_case import ApiTestCase, HttpResponse, par
 from tests.unit.webmail.script_reading import OWN_FOLDER, list_exports, list_imports, read_texts
 from tests.unit.webmail.test_texts import LANGUAGES, find_fault
 
-FOLDER = Path(dashboard.__file__).parent
+FOLDER = OWN_FOLDER.with_name("admin_page")
 FILES = read_page_files()
 SIZE_MAX = 80_000
 """Octets that a browser loads, compressed and in one language."""
