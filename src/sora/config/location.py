@@ -18,7 +18,9 @@ DKIM_RECORD_FOLDER: Final = Path("/etc/sora/dkim")
 """Where quickstart leaves the DNS records of the DKIM keys, because the server cannot read the keys."""
 DEFAULT_STATE: Final = Path("var")
 """The state directory if the configuration names none."""
-_STATE_ENTRIES: Final = ("postgres", "postgres.location", "objects", "tls")
+OBJECTS_DIRECTORY: Final = "objects"
+"""The directory of message bodies in the state directory."""
+_STATE_ENTRIES: Final = ("postgres", "postgres.location", OBJECTS_DIRECTORY, "tls")
 """A state directory that a server has used has at least one of these entries."""
 
 

@@ -8,10 +8,11 @@ from twisted.internet.defer import Deferred
 from twisted.trial import unittest
 
 from sora.aio import get_reactor
+from sora.app.cells.cell_identity import name_object_store
+from sora.app.cells.node_presence import describe_node
 from sora.app.wiring.cells import CellMaintenance
 from sora.app.wiring.closers import Closers, close_all
-from sora.app.wiring.node_presence import describe_node
-from sora.app.wiring.objects import make_key_ring, name_object_store
+from sora.app.wiring.objects import make_key_ring
 from sora.app.wiring.storage import open_cell_stores
 from sora.config.load import parse_configuration
 from sora.config.model import Configuration

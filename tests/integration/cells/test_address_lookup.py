@@ -9,7 +9,7 @@ import bcrypt
 from twisted.internet.task import Clock
 
 from sora import aio
-from sora.app.wiring.cell_lookups import AllCellsSignIns, CellQueries
+from sora.app.cells.cell_lookups import AllCellsSignIns, CellQueries
 from sora.auth.build import make_authenticator
 from sora.core.errors import (
     AccountElsewhere,

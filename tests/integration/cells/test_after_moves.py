@@ -10,7 +10,7 @@ from twisted.internet.task import Clock
 from sora import aio
 from sora.admin.move.mover import AccountMover
 from sora.admin.move.placement import place_domain
-from sora.app.wiring.cell_lookups import AllCellsLookup, CellQueries
+from sora.app.cells.cell_lookups import AllCellsLookup, CellQueries
 from sora.core.errors import AccountMoved, Impossible
 from sora.core.quota import QuotaLimits
 from sora.jobs.moves import LostAccountKeeper

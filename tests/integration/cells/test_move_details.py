@@ -6,7 +6,7 @@ import attrs
 
 from sora import aio
 from sora.admin.move import mover
-from sora.app.wiring.cell_lookups import AllCellsLookup, CellQueries
+from sora.app.cells.cell_lookups import AllCellsLookup, CellQueries
 from sora.core.errors import LimitReached, NotPermitted
 from sora.core.events import PUSH_SUBSCRIBED, get_objects_feed_id
 from sora.mail.outgoing_gate import OutgoingGate

@@ -11,8 +11,8 @@ from sora import aio
 from sora.admin.doctor.cell_checks import check_cells
 from sora.admin.doctor.host_probe import HostProbe
 from sora.admin.move.mover import AccountMover, find_node_obstacle
-from sora.app.wiring import node_presence
-from sora.app.wiring.node_presence import NodePresence
+from sora.app.cells import node_presence
+from sora.app.cells.node_presence import NodePresence
 from sora.app.wiring.storage import open_storage
 from sora.core.errors import DatabaseUnavailable, Impossible, Temporary
 from sora.storage.postgres.cells.running_nodes import RunningNode, list_running_nodes

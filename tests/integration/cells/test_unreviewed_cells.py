@@ -10,7 +10,7 @@ from sora import aio
 from sora.admin.client.local_caller import make_local_caller
 from sora.admin.doctor.cell_checks import check_cells
 from sora.admin.doctor.host_probe import HostProbe
-from sora.app.wiring.cell_lookups import AllCellsLookup, AllCellsSignIns, CellQueries
+from sora.app.cells.cell_lookups import AllCellsLookup, AllCellsSignIns, CellQueries
 from sora.app.wiring.storage import open_for_administration
 from sora.auth.claimed_accounts import ClaimedAccounts
 from sora.auth.claims import SignInClaim

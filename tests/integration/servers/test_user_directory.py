@@ -15,8 +15,8 @@ from twisted.internet.threads import deferToThread
 
 from sora import aio
 from sora.admin.doctor.service_checks import check_user_directory
+from sora.app.cells.cell_lookups import AllCellsLookup, CellQueries
 from sora.app.wiring.address_lookup import stack_lookups
-from sora.app.wiring.cell_lookups import AllCellsLookup, CellQueries
 from sora.app.wiring.user_directory import make_user_directory
 from sora.auth.build import make_authenticator
 from sora.auth.certificate import CertificateNames

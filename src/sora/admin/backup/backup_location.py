@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Final
 from sora.admin.terminal import print_note
 from sora.app.wiring.backups import BUCKET_SCHEME, make_repository, open_backup_bucket, split_bucket
 from sora.app.wiring.closers import Closers
-from sora.app.wiring.objects import OBJECTS_DIRECTORY, open_stored_objects
+from sora.app.wiring.objects import open_stored_objects
+from sora.config.location import OBJECTS_DIRECTORY
 from sora.config.model import Configuration
 from sora.core.errors import ConfigurationInvalid
 from sora.recovery.backup.repository import BackupRepository

@@ -13,8 +13,8 @@ from twisted.internet.defer import CancelledError
 from sora import aio
 from sora.admin.move.objects import CellObjectCarrier
 from sora.admin.move.placement import copy_domain_rules
+from sora.app.cells.node_presence import describe_node
 from sora.app.wiring.cells import CellMaintenance, check_for_set_back
-from sora.app.wiring.node_presence import describe_node
 from sora.app.wiring.objects import make_key_ring
 from sora.app.wiring.storage import OpenStorage
 from sora.core.errors import Busy, Impossible, NoSuchAccount, SoraError, Temporary

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from sora.app.wiring.cell_identity import check_pool_objects
+from sora.app.cells.cell_identity import check_pool_objects
 from sora.app.wiring.closers import Closers, close_all
 from sora.app.wiring.database import check_and_migrate, find_or_start_database
 from sora.app.wiring.storage import CellStores, OpenStorage, open_cell_stores, open_database

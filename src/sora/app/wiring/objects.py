@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from sora.aio import Reactor
 from sora.app.wiring.closers import Closers
 from sora.certificates import vault
+from sora.config.location import OBJECTS_DIRECTORY
 from sora.config.model import Configuration
 from sora.config.storage import S3Section
 from sora.core.errors import ConfigurationInvalid
@@ -24,8 +25,7 @@ from sora.storage.seal import KeylessObjectStore, KeyRing, SealedObjectStore
 if TYPE_CHECKING:
     from sora.storage.s3.client import S3ObjectStore
 
-OBJECTS_DIRECTORY: Final = "objects"
-"""The directory of message bodies in the state directory."""
+
 _REHEARSAL_DIRECTORY: Final = "rehearsal"
 
 OnOutage = Callable[[str], None]
@@ -141,15 +141,6 @@ def make_key_ring(configuration: Configuration) -> KeyRing | None:
         raise ConfigurationInvalid(["storage.sealing.active: there is no such key in storage.sealing.keys"])
     keys = [ring.pop(sealing.active)] if sealing.active in ring else []
     return KeyRing([*keys, *ring.values()])
-
-
-def name_object_store(configuration: Configuration) -> str:
-    """Return where the bodies are. The endpoint is left out, because hosts may reach one bucket by different names."""
-    if configuration.s3 is None:
-        path = configuration.storage.objects or configuration.embedded.state / OBJECTS_DIRECTORY
-        return f"the directory {path.absolute()}"
-    prefix = f" with the prefix {configuration.s3.prefix}" if configuration.s3.prefix else ""
-    return f"the bucket {configuration.s3.bucket}{prefix}"
 
 
 def mark_state(configuration: Configuration) -> None:

@@ -30,7 +30,7 @@ from sora.mail.selected.message_changer import MessageChanger
 from sora.storage.interfaces.accounts import SenderLookup
 
 if TYPE_CHECKING:
-    from sora.app.wiring.cell_lookups import AllCellsLookup, CellQueries
+    from sora.app.cells.cell_lookups import AllCellsLookup, CellQueries
 from sora.app.processes.parsing_pool import ParsingPool
 from sora.app.wiring.services import ProcessServices
 
@@ -88,7 +88,7 @@ class ServerServices(ProcessServices):
         if self.storage.cells is None or self.store.cell is None:
             return None
         # An installation with one database does not import this module.
-        from sora.app.wiring.cell_lookups import CellQueries
+        from sora.app.cells.cell_lookups import CellQueries
 
         return CellQueries(self.storage.cells, self.store.cell.name, self.store, self.reactor)
 
@@ -97,7 +97,7 @@ class ServerServices(ProcessServices):
         """Finds the accounts of all cells; None if the database is no cell."""
         if self.cell_queries is None:
             return None
-        from sora.app.wiring.cell_lookups import AllCellsLookup
+        from sora.app.cells.cell_lookups import AllCellsLookup
 
         return AllCellsLookup(self.cell_queries)
 

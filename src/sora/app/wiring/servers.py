@@ -10,9 +10,9 @@ import attrs
 from twisted.python.threadpool import ThreadPool
 
 from sora import __version__, aio
+from sora.app.missed_endings import MissedEndingsCheck
 from sora.app.wiring.autoconfig import find_jmap_session
 from sora.app.wiring.listener_group import verifies_for_others
-from sora.app.wiring.missed_endings import MissedEndingsCheck
 from sora.app.wiring.proxy_listeners import ProxyListeners
 from sora.app.wiring.server_services import ServerServices
 from sora.app.wiring.startup_retry import retry_while_starting
@@ -144,7 +144,7 @@ class MailListeners(ProxyListeners):
         # Other nodes need not know the databases of other cells.
         if cells is None or not any(map(verifies_for_others, self.configuration.list_started_servers(only))):
             return own_accounts
-        from sora.app.wiring.cell_lookups import AllCellsSignIns
+        from sora.app.cells.cell_lookups import AllCellsSignIns
 
         return AllCellsSignIns(cells, own_accounts)
 

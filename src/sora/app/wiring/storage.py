@@ -252,7 +252,7 @@ async def open_storage(
         store = await open_database(configuration, settings, reactor, closers, change_page, forwarded_feed, cells=cells)
         is_cell_node = cells is not None and configuration.uses_mail_storage()
         if is_cell_node:
-            from sora.app.wiring.cell_identity import record_node_objects
+            from sora.app.cells.cell_identity import record_node_objects
 
             await record_node_objects(configuration, store)
         if store.user_directory is not None:
@@ -268,7 +268,7 @@ async def open_storage(
         if configuration.uses_mail_storage():
             await storage.install_gate()
         if is_cell_node:
-            from sora.app.wiring.node_presence import NodePresence, describe_node
+            from sora.app.cells.node_presence import NodePresence, describe_node
 
             presence = NodePresence(store.database, describe_node(configuration, make_key_ring(configuration)), reactor)
             closers.append(presence.stop)
@@ -325,7 +325,7 @@ async def open_database(
     """
     cell = None
     if cells is not None:
-        from sora.app.wiring.cell_identity import find_membership
+        from sora.app.cells.cell_identity import find_membership
 
         cell = await find_membership(configuration, settings, reactor, cells.router)
     store = PostgresStore(
@@ -355,7 +355,7 @@ async def open_database(
     wants_packs = configuration.storage.text_packs is not False
     store.policy.texts.are_packed = wants_packs and await store.is_delta_required(TEXT_PACKS_DELTA)
     if cell is not None:
-        from sora.app.wiring.cell_identity import check_pool_objects
+        from sora.app.cells.cell_identity import check_pool_objects
         from sora.storage.postgres.cells.own_cell import OwnCell
 
         await OwnCell(store.database).raise_sequences()
@@ -370,7 +370,7 @@ async def open_database(
     stack_lookups(store, users)
     # A restore must not depend on the other cells.
     if cell is not None and cells is not None and cells.is_serving:
-        from sora.app.wiring.provider_users import ProviderUsersOfCells
+        from sora.app.cells.provider_users import ProviderUsersOfCells
 
         pools = {pool.name for pool in cells.configuration.pool if pool.database is not None} - {cell.name}
         others = ProviderUsersOfCells(pools, cells.router, cells.reach_store, reactor)

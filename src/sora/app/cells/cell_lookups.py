@@ -3,14 +3,13 @@
 import math
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final, Protocol, TypeVar
 
 import attrs
 from twisted.internet.defer import Deferred
 
 from sora import aio
 from sora.aio import Reactor, returns_deferred
-from sora.app.wiring.storage import CellStores
 from sora.core.bounded_cache import BoundedCache
 from sora.core.errors import AccountMoved, DatabaseUnavailable, Temporary
 from sora.core.ids import AccountId
@@ -19,6 +18,7 @@ from sora.storage.interfaces.accounts import LoginAccount, RecipientRow, SignInS
 from sora.storage.interfaces.single_sign_on import ProviderLink
 from sora.storage.lookup_wrapper import LookupWrapper
 from sora.storage.postgres.cells.cell_lookup import find_catch_all
+from sora.storage.postgres.cells.router import CellRouter
 from sora.storage.postgres.store import PostgresStore
 
 T = TypeVar("T")
@@ -26,10 +26,19 @@ _RECENT_MAX: Final = 20_000
 """Accounts and passwords whose cell is remembered, from their lookup until the last step of the request."""
 
 
+class ReachableCells(Protocol):
+    """The routes to the cells, and their stores."""
+
+    router: CellRouter
+
+    async def reach_store(self, name: str) -> PostgresStore:
+        """Return the store of a cell."""
+
+
 class CellQueries:
     """Runs queries in any cell. They raise a temporary error if that cell does not answer."""
 
-    def __init__(self, cells: CellStores, own: str, store: PostgresStore, reactor: Reactor) -> None:
+    def __init__(self, cells: ReachableCells, own: str, store: PostgresStore, reactor: Reactor) -> None:
         """`store` is the open store of the cell `own`."""
         self.router = cells.router
         self.own = own

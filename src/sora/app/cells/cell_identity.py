@@ -4,7 +4,7 @@ An installation with one database does not import this module.
 """
 
 from sora.aio import Reactor
-from sora.app.wiring.objects import name_object_store
+from sora.config.location import OBJECTS_DIRECTORY
 from sora.config.model import Configuration
 from sora.core.errors import ConfigurationInvalid
 from sora.storage.postgres.cells.own_cell import CellMembership, OwnCell, read_cell_name
@@ -27,6 +27,15 @@ async def find_membership(
         step = "run `sora-admin cells init` or `cells add` first, or `restore --at latest` for a lost cell"
         raise ConfigurationInvalid([f"{database} is no cell yet: {step}"])
     return None
+
+
+def name_object_store(configuration: Configuration) -> str:
+    """Return where the bodies are. The endpoint is left out, because hosts may reach one bucket by different names."""
+    if configuration.s3 is None:
+        path = configuration.storage.objects or configuration.embedded.state / OBJECTS_DIRECTORY
+        return f"the directory {path.absolute()}"
+    prefix = f" with the prefix {configuration.s3.prefix}" if configuration.s3.prefix else ""
+    return f"the bucket {configuration.s3.bucket}{prefix}"
 
 
 async def record_node_objects(configuration: Configuration, store: PostgresStore) -> None:
