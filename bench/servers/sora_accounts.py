@@ -10,7 +10,8 @@ from importlib.metadata import version
 from pathlib import Path
 
 from bench.servers.server import FILTER_SCRIPT, PASSWORD, make_address
-from sora.admin.invocation import CommandStorage, Invocation
+from sora.admin.invocation import Invocation
+from sora.app.command_storage import CommandStorage
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.protocols.sasl.passwords import hash_password
 

@@ -38,15 +38,15 @@ LIMITED_INPUTS: Final = {
 }
 """Functions and expressions whose input is small, so that the cost may grow faster. These are beginnings of names."""
 UNSEARCHED_MODULES: Final = {
-    "sora.admin.migration.maildir.dovecot": "runs Dovecot's programs",
+    "sora.migration.maildir.dovecot": "runs Dovecot's programs",
     "sora.certificates.acme_client": "uses the package acme for connections to an authority",
     "sora.directory.ldap_driver": "passes passwords to the LDAP server",
     "sora.directory.sql_driver": "passes queries to the database; the hash determines the cost of a password",
     "sora.extraction.launcher": "passes octets to a process with limits on time and memory",
     "sora.storage.disk.": "writes octets without parsing them",
     "sora.servers.imap.": "formats data of the store; the parsers of commands are searched",
-    "sora.admin.migration.decompression": "wraps files; the parsers of their contents are searched",
-    "sora.admin.migration.mail_files.streams": "wraps files; the parsers of their contents are searched",
+    "sora.migration.decompression": "wraps files; the parsers of their contents are searched",
+    "sora.migration.mail_files.streams": "wraps files; the parsers of their contents are searched",
     "sora.auth.password_verifier": "passes passwords to threads; the hash determines the cost",
     "sora.servers.http.streams.UpgradedInput": "forwards octets; the package wsproto parses WebSocket frames",
     "sora.servers.use_cases.downloads": "sends octets without parsing them",

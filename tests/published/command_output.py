@@ -94,8 +94,8 @@ OUTPUTS: Final[dict[str, tuple[str, list[type]]]] = {
     "commands.uploader": ("uploader", [ResolvedUploads, UploaderStatus]),
     "doctor.examination": ("doctor", [DoctorFinding]),
     "migration.account_import": ("account-import", []),
-    "migration.bulk_run": ("imports", [AccountReport]),
-    "migration.maildir.migrate_command": ("migrate-maildir", []),
+    "migration.bulk_command": ("imports", [AccountReport]),
+    "migration.migrate_command": ("migrate-maildir", []),
     "move.command": ("move", [MoveReport]),
     "terminal": ("messages", []),
 }

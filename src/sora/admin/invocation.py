@@ -30,12 +30,8 @@ if TYPE_CHECKING:
 
     from sora.admin.client.operation_caller import Handler, OperationCaller, ServerConnection
     from sora.aio import Reactor
+    from sora.app.command_storage import CommandStorage
     from sora.config.model import Configuration
-    from sora.directory.user_directory import UserDirectory
-    from sora.mail.reading.body_reader import CachedBodyReader
-    from sora.storage.interfaces.journal import JournalRecord
-    from sora.storage.interfaces.mail_store import MailStore
-    from sora.storage.interfaces.objects import PackStore
 
     Work = Coroutine[Deferred[Any], Any, "T"]
 
@@ -49,51 +45,14 @@ INTERRUPTED: Final = 130
 """The exit code that shells use: 128 and the number of the signal."""
 
 
-class CommandStorage(Protocol):
-    """The database and the object store that a command uses; `app.wiring.storage` opens them."""
-
-    on_outage: Callable[[str], None] | None
-    """If this is set before `objects` is used, requests wait through outages, and report that here."""
-
-    @property
-    def store(self) -> "MailStore":
-        """The database."""
-
-    @property
-    def objects(self) -> "PackStore":
-        """The object store."""
-
-    @property
-    def user_directory(self) -> "UserDirectory | None":
-        """The directory of `[directory]`."""
-
-    def make_bulk_reader(self) -> "CachedBodyReader":
-        """Return a reader of bodies with limits of its own."""
-
-    async def compare_with_journal(self) -> "JournalRecord":
-        """Compare the database with the journal in the object store, and return what it knows then."""
-
-    def doubt_addresses(self) -> None:
-        """Refuse to act on addresses while the database may be an old copy."""
-
-    async def try_abort(self, key: str) -> None:
-        """Begin a multipart upload and abort it, if the object store has such uploads."""
-
-    async def list_remarks(self) -> list[str]:
-        """Return suggestions for the database, one sentence each."""
-
-    async def close(self) -> None:
-        """Close the database and the object store."""
-
-
 class StorageOpener(Protocol):
     """A function that opens the storage of a configuration."""
 
-    def __call__(self, configuration: "Configuration", reactor: "Reactor", /) -> Awaitable[CommandStorage]:
+    def __call__(self, configuration: "Configuration", reactor: "Reactor", /) -> Awaitable["CommandStorage"]:
         """Return the open storage."""
 
 
-async def open_configured(configuration: "Configuration", reactor: "Reactor") -> CommandStorage:
+async def open_configured(configuration: "Configuration", reactor: "Reactor") -> "CommandStorage":
     """Open the configured storage in the same way as the server."""
     from sora.app.wiring.storage import open_for_administration
 
@@ -292,7 +251,7 @@ class Invocation:
         is_open = configuration.cells is not None and self.cell is None
         return await _select_cell(configuration, reactor) if is_open else configuration
 
-    async def _open_storage(self, reactor: "Reactor") -> CommandStorage:
+    async def _open_storage(self, reactor: "Reactor") -> "CommandStorage":
         """Open the storage for a command that the HTTP API does not support."""
         from sora.core.errors import NothingKept
 

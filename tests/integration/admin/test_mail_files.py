@@ -7,12 +7,12 @@ from typing import Any
 
 from twisted.internet import reactor
 
-from sora.admin.migration.bulk_run import open_bulk_run
-from sora.admin.migration.mail_files import import_run
+from sora.admin.migration.bulk_command import open_bulk_run
 from sora.config.load import load_configuration
 from sora.core.flags import FLAGGED, SEEN
 from sora.mail.account_report import AccountReport
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
+from sora.migration.mail_files import import_run
 from sora.storage.disk.object_store import DirectoryObjectStore
 from tests.integration.admin.dovecot_maildir import mail
 from tests.integration.admin.test_admin import USER, AdminCase

@@ -16,14 +16,7 @@ from typing import Any, cast
 import attrs
 from twisted.internet import reactor
 
-from sora.admin.migration.bulk_run import open_bulk_run
-from sora.admin.migration.maildir.dovecot import Dovecot, DovecotMailLocation
-from sora.admin.migration.maildir.export_account import export_maildir
-from sora.admin.migration.maildir.export_mailbox import ExportOptions
-from sora.admin.migration.maildir.folder_names import FolderLayout
-from sora.admin.migration.maildir.import_account import import_maildir
-from sora.admin.migration.maildir.import_mailbox import ImportOptions
-from sora.admin.migration.maildir.move_directions import MoveToDovecot, MoveTools
+from sora.admin.migration.bulk_command import open_bulk_run
 from sora.config.load import load_configuration
 from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
 from sora.core.quota import QuotaLimits
@@ -31,6 +24,13 @@ from sora.core.rights import RightsEdit, parse_rights
 from sora.mail.account_report import AccountReport
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.mail.reading.body_reader import CachedBodyReader
+from sora.migration.maildir.dovecot import Dovecot, DovecotMailLocation
+from sora.migration.maildir.export_account import export_maildir
+from sora.migration.maildir.export_mailbox import ExportOptions
+from sora.migration.maildir.folder_names import FolderLayout
+from sora.migration.maildir.import_account import import_maildir
+from sora.migration.maildir.import_mailbox import ImportOptions
+from sora.migration.maildir.move_directions import MoveToDovecot, MoveTools
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.model import Actor, FlagChange, MailboxRow, NewMailbox
 from tests.contract.mail import new_message

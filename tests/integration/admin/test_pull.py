@@ -7,15 +7,15 @@ from twisted.internet import reactor
 from twisted.internet.defer import CancelledError
 
 from sora import aio
-from sora.admin.migration.bulk_run import open_bulk_run
-from sora.admin.migration.pull.pull_account import PullOptions, pull_accounts
-from sora.admin.migration.pull.remote import RemoteAccount
+from sora.admin.migration.bulk_command import open_bulk_run
 from sora.config.load import parse_configuration
 from sora.config.secret import Secret
 from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
 from sora.mail.account_report import AccountReport
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.mail.storing import batches
+from sora.migration.pull.pull_account import PullOptions, pull_accounts
+from sora.migration.pull.remote import RemoteAccount
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.model import FetchWant, FlagChange
 from tests.faults.environment import SKIP_LONG

@@ -9,7 +9,7 @@ from twisted.trial import unittest
 KILLED_COMMAND = """
 import os, signal
 from twisted.internet.task import react
-from sora.admin.migration.reading_processes import ReadingProcesses
+from sora.migration.reading_processes import ReadingProcesses
 
 async def read_and_get_killed(reactor):
     processes = ReadingProcesses(reactor, 1)

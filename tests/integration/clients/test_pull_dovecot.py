@@ -10,14 +10,14 @@ from unittest import skipIf
 
 from twisted.internet import reactor
 
-from sora.admin.migration.bulk_run import open_bulk_run
-from sora.admin.migration.pull.pull_account import PullOptions, pull_accounts
-from sora.admin.migration.pull.remote import RemoteAccount
+from sora.admin.migration.bulk_command import open_bulk_run
 from sora.config.load import parse_configuration
 from sora.config.secret import Secret
 from sora.core.flags import FLAGGED, SEEN
 from sora.mail.account_report import AccountReport
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
+from sora.migration.pull.pull_account import PullOptions, pull_accounts
+from sora.migration.pull.remote import RemoteAccount
 from sora.storage.disk.object_store import DirectoryObjectStore
 from tests.faults.environment import SKIP_LONG
 from tests.integration.admin.test_maildir import OpenStores

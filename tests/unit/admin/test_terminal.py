@@ -95,11 +95,12 @@ class TerminalTests(unittest.SynchronousTestCase):
 
     def test_cli_prints_only_through_the_module_that_sanitizes_output(self) -> None:
         """All output passes through the one module that sanitizes it."""
-        folder = Path(terminal.__file__).parent
+        folder = Path(terminal.__file__).parents[1]
         writes = re.compile(r"click\.(?:echo|secho|style)\(|\bprint\(|std(?:out|err)\.write")
         found = [
             f"{file.relative_to(folder)}: {line.strip()}"
-            for file in folder.rglob("*.py")
+            for package in ("admin", "migration")
+            for file in (folder / package).rglob("*.py")
             for line in file.read_text().splitlines()
             if writes.search(line) and file.name != "terminal.py"
         ]

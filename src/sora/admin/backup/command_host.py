@@ -11,9 +11,7 @@ import attrs
 from twisted.internet.defer import Deferred, maybeDeferred
 
 from sora.admin.backup.backup_location import check_mail_directory
-from sora.admin.migration.bulk_run import THREAD_COUNT, RunProgress, make_bulk_appender
-from sora.admin.migration.mail_files.reading import examine_all
-from sora.admin.migration.reading_processes import ReadingProcesses
+from sora.admin.migration.bulk_command import RunProgress
 from sora.admin.quickstart.unit import ACCOUNT
 from sora.admin.terminal import print_note
 from sora.aio import Reactor
@@ -29,6 +27,9 @@ from sora.core.ids import PermanentId
 from sora.embedded.lock import StateInUse
 from sora.mail.account_report import AccountReport
 from sora.mail.storing.append import DescribedBody
+from sora.migration.bulk_run import THREAD_COUNT, make_bulk_appender
+from sora.migration.mail_files.reading import examine_all
+from sora.migration.reading_processes import ReadingProcesses
 from sora.recovery.errors import BackupFailed
 from sora.recovery.import_report import RebuildSite
 from sora.storage.disk.file_threads import FileThreads

@@ -73,7 +73,7 @@ def import_s3(
     back are reported, and the exit code is 1.
     """
     from sora.admin.backup.command_host import CommandHost
-    from sora.admin.migration.bulk_run import print_report
+    from sora.admin.migration.bulk_command import print_report
     from sora.app.wiring.closers import close_all
     from sora.recovery.import_report import RebuildOptions
 

@@ -10,8 +10,9 @@ import click
 
 from sora.admin.command_group import add_other_name
 from sora.admin.configuration_check import RemarkSeverity, check_configuration
-from sora.admin.invocation import MISUSED, CommandStorage, Invocation, exit_refused, pass_invocation
+from sora.admin.invocation import MISUSED, Invocation, exit_refused, pass_invocation
 from sora.admin.terminal import json_option, print_json, print_text
+from sora.app.command_storage import CommandStorage
 from sora.config.load import load_configuration
 from sora.config.model import Configuration
 from sora.config.servers import ServerSection

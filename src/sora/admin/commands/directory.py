@@ -6,10 +6,11 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from sora.admin.invocation import REFUSED, CommandStorage, Invocation, exit_with_error, pass_invocation
+from sora.admin.invocation import REFUSED, Invocation, exit_with_error, pass_invocation
 from sora.admin.parameters import add_account_argument
 from sora.admin.password_input import PasswordInput
 from sora.admin.terminal import format_octets, json_option, make_visible, print_json, print_note, print_text
+from sora.app.command_storage import CommandStorage
 from sora.core.errors import AccountExists, ConfigurationInvalid, DirectoryUnavailable, Impossible, NoSuchAccount
 
 if TYPE_CHECKING:

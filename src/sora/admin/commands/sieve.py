@@ -9,9 +9,10 @@ import click
 from blake3 import blake3
 
 from sora.admin.client.operation_caller import OperationCaller
-from sora.admin.invocation import REFUSED, CommandStorage, Invocation, exit_refused, pass_invocation
+from sora.admin.invocation import REFUSED, Invocation, exit_refused, pass_invocation
 from sora.admin.parameters import email_option
 from sora.admin.terminal import TerminalTable, json_option, print_content, print_json, print_text
+from sora.app.command_storage import CommandStorage
 from sora.core.errors import NoSuchAccount
 from sora.servers.admin_api.scripts import (
     activate_script,

@@ -35,10 +35,11 @@ from sora.admin.doctor.service_checks import (
     check_storage,
     check_user_directory,
 )
-from sora.admin.invocation import CommandStorage, Invocation
+from sora.admin.invocation import Invocation
 from sora.admin.quickstart.zone import find_public_addresses
 from sora.admin.terminal import print_json, print_text
 from sora.aio import Reactor
+from sora.app.command_storage import CommandStorage
 from sora.app.control.client import find_server_problem
 from sora.app.hostname import find_hostname
 from sora.core.errors import NothingKept, SoraError, Temporary

@@ -14,8 +14,8 @@ from sora.config.model import Configuration
 
 if TYPE_CHECKING:
     from sora.admin.doctor.host_probe import HostProbe
-    from sora.admin.invocation import CommandStorage
     from sora.aio import Reactor
+    from sora.app.command_storage import CommandStorage
     from sora.net.dns_client import DnsQuery
 
 

@@ -13,11 +13,11 @@ from sora.admin.doctor.examined_service import (
     make_warning,
     skip_check,
 )
-from sora.admin.invocation import CommandStorage
 from sora.admin.password_input import hash_or_generate
 from sora.admin.quickstart.first_account import run_with_password
 from sora.admin.quickstart.postfix_domains import list_accepted_domains
 from sora.admin.quickstart.self_test import MailTrial, TrialFailed
+from sora.app.command_storage import CommandStorage
 from sora.core.errors import NoSuchAccount
 from sora.core.listening import TcpAddress
 from sora.net.dns_client import DnsUnavailable

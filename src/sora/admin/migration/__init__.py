@@ -1,1 +1,1 @@
-"""Brings accounts and mail from other systems into sora, and exports them: Maildirs, mail files and IMAP servers."""
+"""The commands that import and export accounts and mail. `sora.migration` does the work."""

@@ -5,9 +5,9 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Any, BinaryIO, Final, Generic, TypeVar
 
 from sora.admin.invocation import REFUSED
-from sora.admin.migration.passwd_file import SkippedPasswdLine
 from sora.admin.terminal import TerminalProgress, print_json, print_note, print_text
 from sora.core.errors import SoraError
+from sora.migration.passwd_file import SkippedPasswdLine
 
 T = TypeVar("T")
 ACCOUNTS_AT_ONCE: Final = 16

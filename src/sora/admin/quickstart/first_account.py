@@ -8,8 +8,8 @@ from typing import Final
 
 import attrs
 
-from sora.admin.invocation import CommandStorage
 from sora.admin.quickstart.answers import MailSite
+from sora.app.command_storage import CommandStorage
 from sora.auth.new_password import NewPasswordData
 from sora.core.errors import AccountExists, NoSuchAccount
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus

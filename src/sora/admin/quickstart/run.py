@@ -11,14 +11,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import attrs
 import click
 
-from sora.admin.invocation import (
-    REFUSED,
-    TEMPORARY,
-    CommandStorage,
-    Invocation,
-    exit_refused,
-    exit_with_error,
-)
+from sora.admin.invocation import REFUSED, TEMPORARY, Invocation, exit_refused, exit_with_error
 from sora.admin.password_input import hash_or_generate
 from sora.admin.quickstart import (
     answers,
@@ -37,6 +30,7 @@ from sora.admin.quickstart.first_account import open_account, run_with_password
 from sora.admin.quickstart.plan import QuickstartPlan, make_plan
 from sora.admin.quickstart.self_test import MailTrial, TrialFailed
 from sora.admin.terminal import print_text
+from sora.app.command_storage import CommandStorage
 from sora.app.control.client import find_server_problem
 from sora.config.letsencrypt import DIRECTORY
 from sora.config.load import SecretRequirement, load_configuration

@@ -1,0 +1,228 @@
+"""`sora-admin import-maildir` and `export-maildir`: copy mail between Maildirs and accounts."""
+
+import shlex
+from collections.abc import Awaitable, Callable, Sequence
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+import click
+
+from sora.admin.invocation import Invocation, pass_invocation
+from sora.admin.parameters import (
+    jobs_option,
+    make_callback,
+    message_max_option,
+    parse_listed_address,
+    patterns_option,
+    progress_option,
+)
+from sora.admin.terminal import dry_run_option, json_option
+from sora.mail.mailbox.mailbox_rules import SPECIAL_USES
+from sora.migration.maildir.folder_names import FolderLayout
+from sora.migration.maildir.unique_ids import make_unique_id_maker
+
+if TYPE_CHECKING:
+    from sora.migration.bulk_run import BulkRun
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+unique_id_option = click.option(
+    "--pop3-uidl-format",
+    "make_unique_id",
+    callback=make_callback(make_unique_id_maker),
+    help="Dovecot's setting of that name, if it is not the default.",
+)
+
+
+def _parse_day(_: click.Context, parameter: click.Parameter, value: str | None) -> datetime | None:
+    if value is None:
+        return None
+    try:
+        day = datetime.strptime(value, "%Y-%m-%d").replace(tzinfo=UTC)
+    except ValueError:
+        raise click.BadParameter(f"{value!r} is no day: write 2026-12-31") from None
+    # The last day is included.
+    return day + timedelta(days=1) if parameter.name == "until" else day
+
+
+def _parse_special_uses(_: click.Context, __: click.Parameter, values: tuple[str, ...]) -> dict[str, str]:
+    names_by_use = {}
+    for value in values:
+        use, _sign, name = value.partition("=")
+        use = "\\" + use.removeprefix("\\").capitalize()
+        if use not in SPECIAL_USES or not name:
+            names = ", ".join(use_name.removeprefix("\\") for use_name in sorted(SPECIAL_USES))
+            raise click.BadParameter(f"{value!r}: write USE=MAILBOX, with one of {names}")
+        names_by_use[use] = name
+    return names_by_use
+
+
+def read_users(email: str | None, path: str | None, users: Any) -> list[tuple[str, str]]:
+    """Return pairs of account address and Maildir path from the options. Raises `click.UsageError`."""
+    if users is None:
+        if email is None or path is None:
+            raise click.UsageError("name an account and a Maildir: --email and --path, or many by --users")
+        return [(parse_listed_address(email), str(Path(path)))]
+    if email is not None or path is not None:
+        raise click.UsageError("--users excludes --email and --path")
+    pairs = []
+    for number, line in enumerate(users, 1):
+        try:
+            words = shlex.split(line, comments=True)
+        except ValueError as error:
+            raise click.UsageError(f"{users.name}:{number}: {error}") from None
+        if not words:
+            continue
+        if len(words) != 2:
+            raise click.UsageError(f"{users.name}:{number}: write an address and a path, in quotes if it has spaces")
+        pairs.append((parse_listed_address(words[0]), str(Path(words[1]))))
+    if len({name for name, _ in pairs}) < len(pairs) or len({Path(maildir).resolve() for _, maildir in pairs}) < len(
+        pairs
+    ):
+        raise click.UsageError(f"{users.name}: an account or a path is named twice")
+    return pairs
+
+
+users_options: Final = (
+    click.option("--email", help="The account, by any of its addresses."),
+    click.option("--path", "--maildir-path", "path", type=click.Path(file_okay=False), help="The Maildir."),
+    click.option(
+        "--users", type=click.File("r"), help="A file with several accounts: an address and a path on each line."
+    ),
+    jobs_option,
+    patterns_option,
+    click.option(
+        "--start-date", "since", callback=_parse_day, metavar="DAY", help="Only mail that arrived since then (UTC)."
+    ),
+    click.option(
+        "--end-date", "until", callback=_parse_day, metavar="DAY", help="Only mail that arrived up to then (UTC)."
+    ),
+    dry_run_option,
+    progress_option,
+)
+
+
+def with_options(options: Sequence[Callable[[F], F]]) -> Callable[[F], F]:
+    """Return a decorator that adds options to a command, in their order."""
+
+    def decorate(command: F) -> F:
+        for option in reversed(options):
+            command = option(command)
+        return command
+
+    return decorate
+
+
+@click.command(name="import-maildir")
+@with_options(users_options)
+@click.option(
+    "--preserve-uids",
+    is_flag=True,
+    help="Keep UIDs and UIDVALIDITY, so that mail programs need not fetch all mail again.",
+)
+@click.option("--sieve-path", "--sieve", "sieve_path", help="A filter script, or a folder of them.")
+@click.option("--prefix", default="", help="The prefix of mailbox names, as in the old server's namespace: INBOX/.")
+@click.option(
+    "--special-use",
+    "special_uses",
+    multiple=True,
+    callback=_parse_special_uses,
+    metavar="USE=MAILBOX",
+    help="The mailbox for Sent, Drafts, Trash, Junk or Archive, if its name does not show it (repeatable).",
+)
+@click.option("--public", is_flag=True, help="The path is that of a public namespace of Dovecot, without an INBOX.")
+@unique_id_option
+@message_max_option
+@click.option(
+    "--force-reimport",
+    "again",
+    is_flag=True,
+    help="Compare all mail with the account's, also what was imported earlier.",
+)
+@click.option("--delete", is_flag=True, help="Delete messages here that were copied earlier and no longer exist there.")
+@click.option(
+    "--cleanup-db",
+    "clean",
+    is_flag=True,
+    help="Delete the state database in the Maildir. The next run reads everything again.",
+)
+@json_option
+@pass_invocation
+def import_maildir(
+    invocation: Invocation,
+    /,
+    *,
+    email: str | None,
+    path: str | None,
+    users: Any,
+    message_max: int | None,
+    as_json: bool,
+    jobs: int,
+    progress: bool | None,
+    **chosen: Any,
+) -> None:
+    """Import the mail of Maildirs (Dovecot, Courier, Maildir++ or LAYOUT=fs) into accounts.
+
+    Flags, keywords, dates, subscriptions, rights and POP3's unique ids are kept. Both servers may run meanwhile. The
+    command can be interrupted and repeated: sora-maildir.db in the Maildir records what was done, so that only changes
+    are read again. Messages that cannot be imported are reported, and the exit code is 1.
+    """
+    from sora.admin.migration.bulk_command import run_bulk_command
+    from sora.migration.maildir.import_account import import_maildir as import_account
+    from sora.migration.maildir.import_mailbox import ImportOptions
+
+    accounts = read_users(email, path, users)
+    size_max = message_max or invocation.load_configuration().limits.message_max
+    options = ImportOptions(size_max=size_max, **chosen)
+
+    def work(run: "BulkRun") -> Awaitable[bool]:
+        return run.run_for_all(accounts, partial(import_account, run, options))
+
+    run_bulk_command(invocation, work, as_json=as_json, jobs=jobs, progress=progress)
+
+
+@click.command(name="export-maildir")
+@with_options(users_options)
+@click.option(
+    "--layout",
+    type=click.Choice([layout.value for layout in FolderLayout]),
+    default=FolderLayout.DOTS.value,
+    show_default=True,
+    help="Mailboxes side by side (Maildir++), or within each other (LAYOUT=fs).",
+)
+@click.option("--sieve-path", "--sieve", "sieve_path", help="The folder for filter scripts.")
+@click.option("--delete", is_flag=True, help="Remove copied files whose messages no longer exist.")
+@json_option
+@pass_invocation
+def export_maildir(
+    invocation: Invocation,
+    /,
+    *,
+    email: str | None,
+    path: str | None,
+    users: Any,
+    layout: str,
+    as_json: bool,
+    jobs: int,
+    progress: bool | None,
+    **chosen: Any,
+) -> None:
+    """Export the mail of accounts as Maildirs for Dovecot.
+
+    UIDs, flags, keywords, dates, subscriptions, rights and POP3's unique ids are kept, so that mail programs need not
+    fetch all mail again. The command can be interrupted and repeated, and then writes only changes. Messages that
+    cannot be written are reported, and the exit code is 1.
+    """
+    from sora.admin.migration.bulk_command import run_bulk_command
+    from sora.migration.maildir.export_account import export_maildir as export_account
+    from sora.migration.maildir.export_mailbox import ExportOptions
+
+    accounts = read_users(email, path, users)
+    options = ExportOptions(layout=FolderLayout(layout), **chosen)
+
+    def work(run: "BulkRun") -> Awaitable[bool]:
+        return run.run_for_all(accounts, partial(export_account, run, options))
+
+    run_bulk_command(invocation, work, as_json=as_json, jobs=jobs, progress=progress)

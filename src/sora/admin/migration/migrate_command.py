@@ -1,0 +1,132 @@
+"""`sora-admin migrate-dovecot`: moves users between the Dovecot on this host and sora."""
+
+from collections.abc import Collection
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+import click
+
+from sora.admin.invocation import Invocation, exit_refused, pass_invocation
+from sora.admin.migration.maildir_commands import unique_id_option
+from sora.admin.parameters import (
+    jobs_option,
+    message_max_option,
+    parse_listed_address,
+    progress_option,
+)
+from sora.admin.terminal import dry_run_option, json_option, print_json, print_text
+
+if TYPE_CHECKING:
+    from sora.migration.bulk_run import BulkRun
+    from sora.migration.maildir.moves import MovePlan
+
+DEFAULT_STAGING: Final = "/var/lib/sora/dovecot"
+
+
+@click.command(name="migrate-dovecot")
+@click.option("--user", "users", multiple=True, help="A user's address (repeatable).")
+@click.option("--all", "everybody", is_flag=True, help="All users that Dovecot can list.")
+@click.option("--dovecot-config", metavar="FILE", help="Dovecot's configuration, if it is not in the usual place.")
+@click.option(
+    "--staging",
+    default=DEFAULT_STAGING,
+    show_default=True,
+    metavar="FOLDER",
+    help="The folder for copies of mail in other formats (mdbox, sdbox). Dovecot's mail user must be able to write it.",
+)
+@unique_id_option
+@jobs_option
+@message_max_option
+@click.option(
+    "--switch-to",
+    "backend",
+    metavar="BACKEND",
+    help="Switch the users to this server, by its name in the proxies' configuration, '' if it is the default.",
+)
+@click.option("--back", is_flag=True, help="Move users back to Dovecot, with its name in --switch-to.")
+@click.option("--despite-problems", "despite", is_flag=True, help="Also switch users with mail that cannot be copied.")
+@dry_run_option
+@progress_option
+@json_option
+@pass_invocation
+def migrate_dovecot(
+    invocation: Invocation,
+    /,
+    *,
+    users: tuple[str, ...],
+    everybody: bool,
+    dovecot_config: str | None,
+    staging: str,
+    jobs: int,
+    backend: str | None,
+    back: bool,
+    despite: bool,
+    message_max: int | None,
+    dry_run: bool,
+    as_json: bool,
+    progress: bool | None,
+    **chosen: Any,
+) -> None:
+    """Copy users of the Dovecot on this host, or update their copies.
+
+    The first pass copies everything, later ones only changes. The accounts must exist here. With --switch-to,
+    connections and deliveries wait for some seconds at the end, and then the other server serves the users. The command
+    can be interrupted and repeated. docs/operate/migrate-from-dovecot.md describes the whole migration.
+    """
+    from sora.admin.migration.bulk_command import run_bulk_command
+    from sora.migration.maildir import dovecot, move_directions, moves
+    from sora.migration.maildir.import_mailbox import ImportOptions
+    from sora.migration.safe_files import PathUnreadable
+
+    if everybody is bool(users):
+        raise click.UsageError("name users with --user, or use --all")
+    configuration = invocation.load_configuration()
+    plan = _make_plan(configuration.list_backend_names(), backend, back=back, despite=despite, dry_run=dry_run)
+    source = dovecot.Dovecot(dovecot_config)
+    try:
+        user_names = source.list_users() if everybody else users
+    except PathUnreadable as error:
+        exit_refused(str(error))
+    size_max = message_max or configuration.limits.message_max
+    options = ImportOptions(
+        size_max=size_max, preserve_uids=True, delete=True, is_part_of_move=True, dry_run=dry_run, **chosen
+    )
+
+    async def work(run: "BulkRun") -> bool:
+        tools = move_directions.MoveTools(
+            run=run,
+            dovecot=source,
+            staging=staging,
+            options=options,
+            report_step=partial(_print_step, as_json=as_json),
+        )
+        if plan is not None:
+            return await moves.move_users(tools, list(map(parse_listed_address, user_names)), plan)
+        return await run.run_for_all([(user, "Dovecot") for user in user_names], tools.copy_user)
+
+    run_bulk_command(invocation, work, as_json=as_json, jobs=jobs, progress=progress)
+
+
+def _make_plan(
+    backends: Collection[str], backend: str | None, *, back: bool, despite: bool, dry_run: bool
+) -> "MovePlan | None":
+    """Return the plan for a switch to another server, or None without `--switch-to`. Raises `click.UsageError`."""
+    from sora.migration.maildir.moves import MovePlan
+
+    if backend is None:
+        if back or despite:
+            raise click.UsageError("--back and --despite-problems go with --switch-to")
+        return None
+    if dry_run:
+        raise click.UsageError("--dry-run shows a pass: leave out --switch-to")
+    if backend and backends and backend not in backends:
+        raise click.UsageError(f"no proxy has {backend} behind it; there are {', '.join(sorted(backends))}")
+    return MovePlan(backend=backend, to_dovecot=back, ignores_problems=despite)
+
+
+def _print_step(user: str, text: str, *, as_json: bool) -> None:
+    """Print the state of a user's move."""
+    if as_json:
+        print_json({"account": user, "state": text})
+    else:
+        print_text(f"{user}: {text}")

@@ -1,0 +1,171 @@
+"""`sora-admin pull`: copies mail from another server by IMAP."""
+
+from collections.abc import Awaitable
+from typing import TYPE_CHECKING, Any, Final
+
+import click
+
+from sora.admin.invocation import Invocation, pass_invocation
+from sora.admin.parameters import (
+    jobs_option,
+    make_callback,
+    message_max_option,
+    parse_listed_address,
+    patterns_option,
+    progress_option,
+    size_callback,
+)
+from sora.admin.terminal import dry_run_option, json_option
+from sora.core.units import parse_duration
+
+if TYPE_CHECKING:
+    from sora.migration.bulk_run import BulkRun
+
+DEFAULT_PORTS: Final = {"implicit": 993, "starttls": 143, "none": 143}
+
+
+def _parse_renamed(_: click.Context, __: click.Parameter, values: tuple[str, ...]) -> dict[str, str]:
+    local_names = {}
+    for value in values:
+        remote_name, sign, local_name = value.partition("=")
+        if not sign or not remote_name or not local_name:
+            raise click.BadParameter(f"{value!r}: write THERE=HERE")
+        local_names[remote_name] = local_name
+    return local_names
+
+
+@click.command()
+@click.option("--email", help="The account here, by any of its addresses.")
+@click.option("--user", help="The user name on the other server. Default: the address.")
+@click.option(
+    "--users",
+    type=click.File("r"),
+    help="A file with several accounts: the address here and the user name there on each line.",
+)
+@click.option("--host", required=True, help="The other server.")
+@click.option("--port", type=click.IntRange(1, 65_535), help="The port. Default: 993 or 143.")
+@click.option(
+    "--tls", type=click.Choice(list(DEFAULT_PORTS)), default="implicit", show_default=True, help="The use of TLS."
+)
+@click.option("--ca-file", type=click.Path(exists=True, dir_okay=False), help="PEM certificates to trust.")
+@click.option(
+    "--password-from",
+    metavar="file:PATH|env:NAME",
+    help="The password; {user} stands for the user name. Default: ask for it.",
+)
+@click.option("--master", help="The master user that signs in for the users.")
+@click.option("--oauth", is_flag=True, help="The password is an access token (XOAUTH2, OAUTHBEARER).")
+@click.option(
+    "--preserve-uids",
+    is_flag=True,
+    help="Keep UIDs and UIDVALIDITY, so that mail programs need not fetch all mail again.",
+)
+@click.option(
+    "--map",
+    "renamed",
+    multiple=True,
+    callback=_parse_renamed,
+    metavar="THERE=HERE",
+    help="Rename a mailbox (repeatable).",
+)
+@click.option("--strip", default="", help="Remove this prefix from names: INBOX/.")
+@patterns_option
+@click.option("--rate", callback=size_callback, help="The maximum rate for each account in octets a second: 2mb.")
+@jobs_option
+@click.option("--every", callback=make_callback(parse_duration), help="Repeat the copy at this interval: 10m.")
+@click.option("--delete", is_flag=True, help="Delete messages here that were copied earlier and no longer exist there.")
+@message_max_option
+@dry_run_option
+@progress_option
+@json_option
+@pass_invocation
+def pull(
+    invocation: Invocation,
+    /,
+    *,
+    email: str | None,
+    user: str | None,
+    users: Any,
+    host: str,
+    port: int | None,
+    tls: str,
+    ca_file: str | None,
+    password_from: str | None,
+    master: str | None,
+    oauth: bool,
+    message_max: int | None,
+    every: float | None,
+    as_json: bool,
+    jobs: int,
+    progress: bool | None,
+    **chosen: Any,
+) -> None:
+    """Copy mail from another server by IMAP, with flags and dates.
+
+    The command can be interrupted and repeated; it then copies new messages and changed flags. Nothing is changed on
+    the other server. Each of Gmail's labels becomes a mailbox, and messages without a label go to the archive.
+    """
+    from sora.admin.migration.bulk_command import run_bulk_command
+    from sora.migration.pull import pull_account, remote
+
+    accounts = _read_users(email, user, users)
+    size_max = message_max or invocation.load_configuration().limits.message_max
+    server = remote.RemoteAccount(
+        host=host,
+        port=port or DEFAULT_PORTS[tls],
+        tls=tls,
+        ca_file=ca_file,
+        master=master,
+        oauth=oauth,
+        secret=_read_secret(password_from),
+    )
+    options = pull_account.PullOptions(size_max=size_max, **chosen)
+
+    def work(run: "BulkRun") -> Awaitable[bool]:
+        return pull_account.pull_accounts(run, accounts, server, options, every=every)
+
+    run_bulk_command(invocation, work, as_json=as_json, jobs=jobs, progress=progress)
+
+
+def _read_secret(reference: str | None) -> Any:
+    """Return the password, or a function that reads the password of a user."""
+    from sora.config.kinds import ValueOrigin, read_secret
+    from sora.config.secret import Secret
+    from sora.migration.pull.remote import RemoteRefused
+
+    if reference is None:
+        return Secret(click.prompt("Password there", hide_input=True, err=True))
+    if not reference.startswith(("file:", "env:")):
+        raise click.BadParameter("write file:PATH or env:NAME", param_hint="--password-from")
+
+    def read_password(user: str) -> Secret:
+        if "{user}" in reference and ("/" in user or user.startswith(".")):
+            raise RemoteRefused(f"{user!a} cannot be a file's name")
+        try:
+            return read_secret(reference.replace("{user}", user), ValueOrigin())
+        except ValueError as error:
+            raise RemoteRefused(str(error)) from None
+
+    if "{user}" not in reference:
+        try:
+            read_password("")
+        except RemoteRefused as error:
+            raise click.BadParameter(str(error), param_hint="--password-from") from None
+    return read_password
+
+
+def _read_users(email: str | None, user: str | None, users: Any) -> list[tuple[str, str]]:
+    if users is None:
+        if email is None:
+            raise click.UsageError("name an account: --email, or many by --users")
+        return [(parse_listed_address(email), user or email)]
+    if email is not None or user is not None:
+        raise click.UsageError("--users excludes --email and --user")
+    pairs = []
+    for number, line in enumerate(users, 1):
+        words = line.partition("#")[0].split()
+        if len(words) > 2:
+            raise click.UsageError(f"{users.name}:{number}: write an address here, and its name there")
+        if words:
+            pairs.append((parse_listed_address(words[0]), words[-1]))
+    return pairs

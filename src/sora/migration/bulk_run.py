@@ -1,0 +1,120 @@
+"""Runs an import or an export for many accounts at the same time, with a report on each account."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final, Protocol, TypeVar
+
+import attrs
+
+from sora import aio
+from sora.aio import Reactor
+from sora.app.command_storage import CommandStorage
+from sora.config.model import Configuration
+from sora.core.errors import SoraError
+from sora.mail.account_report import AccountReport
+from sora.mail.storing.append import Appender, DedupScope
+from sora.mail.storing.importing import MailboxImporter
+from sora.migration.reading_processes import ReadingProcesses
+from sora.migration.safe_files import PathUnreadable
+from sora.storage.disk.file_threads import FileThreads
+from sora.storage.interfaces.accounts import AccountRow
+from sora.storage.interfaces.mail_store import MailStore
+from sora.storage.interfaces.objects import PackStore
+
+T = TypeVar("T")
+THREAD_COUNT: Final = 8
+
+
+class BulkProgress(Protocol):
+    """Shows how many messages or octets of a run are done."""
+
+    def restart(self) -> None:
+        """Start counting again."""
+
+    def add_expected(self, more: int) -> None:
+        """Add to the expected total."""
+
+    def add_done(self, more: int) -> None:
+        """Add what is finished."""
+
+    def clear_line(self) -> None:
+        """Clear the display, so that other output can follow."""
+
+
+def make_bulk_appender(
+    configuration: Configuration,
+    store: MailStore,
+    objects: PackStore,
+    threads: FileThreads,
+    message_max: int | None = None,
+) -> Appender:
+    """Return an appender for a command. `message_max` is the largest message in octets; None: as configured."""
+    return Appender(
+        store.messages,
+        store.mailboxes,
+        objects=objects,
+        background=threads.run,
+        dedup_scope=DedupScope(configuration.storage.dedup_scope),
+        staging_max=configuration.storage.staging_max,
+        message_max=message_max or configuration.limits.message_max,
+    )
+
+
+@attrs.frozen(kw_only=True)
+class BulkRun:
+    """One run of a command for several accounts, with its storage, threads and processes."""
+
+    storage: CommandStorage
+    configuration: Configuration
+    clock: Reactor
+    threads: FileThreads
+    workers: ReadingProcesses
+    progress: BulkProgress
+    jobs: int
+    """The number of accounts at the same time."""
+    on_report: Callable[[AccountReport], None]
+    """Called with the report of each account."""
+
+    def make_appender(self, message_max: int | None = None) -> Appender:
+        """Return an appender with the server's settings, which stores bodies.
+
+        `message_max` is the largest message in octets; None: as configured.
+        """
+        return make_bulk_appender(
+            self.configuration, self.storage.store, self.storage.objects, self.threads, message_max
+        )
+
+    def make_importer(self, account: AccountRow, message_max: int | None = None) -> MailboxImporter:
+        """Return an importer for the mailboxes of an account; for `message_max` see `make_appender`."""
+        store, appender = self.storage.store, self.make_appender(message_max)
+        return MailboxImporter(store.messages, store.mailboxes, appender, account=account.id, address=account.address)
+
+    async def run_for_account(
+        self, address: str, source: str, work: Callable[[AccountReport], Awaitable[None]]
+    ) -> AccountReport:
+        """Run `work` for one account, and return its report. Raises temporary errors of the stores."""
+        report = AccountReport(address, source)
+        try:
+            await work(report)
+        except OSError as error:
+            report.add_problem(report.path, error.strerror or str(error))
+        except (PathUnreadable, SoraError) as error:
+            if getattr(error, "temporary", False):
+                raise
+            report.add_problem(report.path, str(error))
+        self.progress.clear_line()
+        return report
+
+    async def run_for_all(
+        self, accounts: Sequence[tuple[str, str]], work: Callable[[AccountReport], Awaitable[None]]
+    ) -> bool:
+        """Run `work` for each account; returns whether there were no problems.
+
+        `accounts` are pairs of the address and the source or target of the mail, such as the path of a Maildir.
+        """
+
+        async def run(account: tuple[str, str]) -> bool:
+            report = await self.run_for_account(*account, work)
+            self.on_report(report)
+            return not report.problems
+
+        return all(await aio.run_for_each(accounts, run, concurrency=self.jobs))

@@ -1,0 +1,118 @@
+"""Reads the files of ZIP and TAR archives. Paths that would lead out of the archive are shortened."""
+
+import stat
+import tarfile
+import tempfile
+import zipfile
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from shutil import copyfileobj
+from typing import IO, Final
+
+import attrs
+
+from sora.migration.decompression import BUFFER_SIZE
+from sora.migration.mail_files.streams import READ_ERRORS
+
+ZIP_START: Final = b"PK\x03\x04"
+_NAME_MAX: Final = 1_048_576
+"""The largest TAR header, in octets, that describes the next file, such as a long name."""
+_DESCRIPTION_TYPES: Final = (
+    *(tarfile.GNUTYPE_LONGNAME, tarfile.GNUTYPE_LONGLINK),
+    *(tarfile.XHDTYPE, tarfile.XGLTYPE, tarfile.SOLARIS_XHDTYPE),
+)
+_UTF8_FLAG: Final = 0x800
+"""The ZIP flag for file names in UTF-8."""
+
+
+@attrs.frozen
+class ArchiveMember:
+    """A file of an archive."""
+
+    parts: tuple[str, ...]
+    """The levels of its path, without `..` and other parts that lead out of the archive."""
+    changed: datetime
+    content: IO[bytes] | str
+    """The content, which must be read before the next member, or the reason why it cannot be read."""
+
+
+def is_tar(start: bytes) -> bool:
+    """Tell whether the first octets of a file are those of a TAR archive."""
+    return start[257:262] == b"ustar"
+
+
+def split_path(name: str) -> tuple[str, ...]:
+    """Return the levels of a path in an archive, without empty levels, `.` and `..`."""
+    return tuple(part for part in name.replace("\\", "/").split("/") if part not in ("", ".", ".."))
+
+
+def iterate_zip(file: IO[bytes]) -> Iterator[ArchiveMember]:
+    """Yield the files of a ZIP archive, ordered by name. Raises `READ_ERRORS`."""
+    with tempfile.TemporaryFile() as copied:
+        if not file.seekable():
+            # The directory of a ZIP archive is at its end.
+            copyfileobj(file, copied, BUFFER_SIZE)
+            file = copied
+        with zipfile.ZipFile(file) as archive:
+            names = [(_decode_zip_name(info), info) for info in archive.infolist() if not info.is_dir()]
+            for name, info in sorted(names, key=lambda pair: pair[0]):
+                try:
+                    changed = datetime(*info.date_time, tzinfo=UTC)
+                except ValueError:
+                    changed = datetime.now(UTC)
+                if stat.S_ISLNK(info.external_attr >> 16):
+                    yield ArchiveMember(split_path(name), changed, "it is a link, and links are not followed")
+                    continue
+                try:
+                    content = archive.open(info)
+                except READ_ERRORS as error:
+                    yield ArchiveMember(split_path(name), changed, str(error))
+                    continue
+                with content:
+                    yield ArchiveMember(split_path(name), changed, content)
+
+
+def _decode_zip_name(info: zipfile.ZipInfo) -> str:
+    """Return the file name of a member. macOS writes names in UTF-8 without setting the flag."""
+    if info.flag_bits & _UTF8_FLAG:
+        return info.filename
+    try:
+        return info.filename.encode("cp437").decode("utf-8")
+    except UnicodeError:
+        return info.filename
+
+
+class _LimitedTarHeader(tarfile.TarInfo):
+    """A TAR header. Headers that would make the library read very much into memory are rejected."""
+
+    @classmethod
+    def frombuf(cls, buf: bytes | bytearray, encoding: str, errors: str) -> "_LimitedTarHeader":
+        """Parse a header. Raises `tarfile.ReadError` if it is damaged or describes too many octets."""
+        try:
+            header = super().frombuf(buf, encoding, errors)
+        except tarfile.HeaderError as error:
+            if not buf.strip(b"\0"):
+                raise
+            # The library would take a `HeaderError` for the end of the archive.
+            raise tarfile.ReadError(f"the archive is damaged or cut off: {error}") from None
+        if header.type in _DESCRIPTION_TYPES and header.size > _NAME_MAX:
+            raise tarfile.ReadError(f"the name of a file in it has {header.size} octets")
+        return header
+
+
+def iterate_tar(file: IO[bytes]) -> Iterator[ArchiveMember]:
+    """Yield the files of a TAR archive in their order. Raises `READ_ERRORS`."""
+    with tarfile.open(fileobj=file, mode="r|", tarinfo=_LimitedTarHeader) as archive:
+        while (info := archive.next()) is not None:
+            # `tarfile` would otherwise keep all headers in memory.
+            archive.members = []  # type: ignore[attr-defined]
+            if info.isdir():
+                continue
+            changed = datetime.fromtimestamp(min(max(info.mtime, 0), 2**33), UTC)
+            content = archive.extractfile(info) if info.isreg() else None
+            if content is None:
+                yield ArchiveMember(
+                    split_path(info.name), changed, "it is a link or no file, and links are not followed"
+                )
+            else:
+                yield ArchiveMember(split_path(info.name), changed, content)

@@ -1,0 +1,100 @@
+"""Reads and writes `dovecot-acl`, the access control list of a mailbox.
+
+Each line is `<identifier> <rights>`. A minus ahead of the identifier takes the rights away.
+"""
+
+import re
+from collections.abc import Iterable
+from typing import Final
+
+import attrs
+
+from sora.core.errors import AddressInvalid
+from sora.core.rights import Rights, format_rights, parse_rights
+from sora.migration.safe_files import split_lines
+from sora.storage.interfaces.grants import ANYONE, GROUP_PREFIX, AclEntry, parse_identifier
+
+FILE_NAME: Final = "dovecot-acl"
+_QUOTED_NAME: Final = re.compile(r'"((?:[^"\\]|\\.)*)"(?: |\Z)')
+_FULL_RIGHTS_NAMES: Final = frozenset({"owner", "administrators", "group=administrators"})
+"""Identifiers that have all rights in all mailboxes. Courier writes the administrators into each list."""
+_RIGHTS_BY_NAME: Final = {
+    "lookup": "l",
+    "read": "r",
+    "write": "w",
+    "write-seen": "s",
+    "write-deleted": "t",
+    "insert": "i",
+    "post": "p",
+    "expunge": "e",
+    "create": "k",
+    "delete": "x",
+    "admin": "a",
+}
+
+
+@attrs.frozen
+class AclFileLine:
+    """One line of the list: the rights that an identifier has, or is denied if `negative`."""
+
+    identifier: str
+    """In the canonical form of `storage.interfaces.grants`."""
+    rights: Rights
+    negative: bool
+
+
+def parse_acl(data: bytes, domain: str) -> tuple[list[AclFileLine], list[str]]:
+    """Return the entries of a list, except the owner's, and complaints about lines that cannot be used.
+
+    `domain` completes user names without a domain.
+    """
+    entries = []
+    complaints = []
+    for line in split_lines(data):
+        if not line.strip():
+            continue
+        quoted = _QUOTED_NAME.match(line)
+        grantee, rest = (
+            (re.sub(r"\\(.)", r"\1", quoted[1]), line[quoted.end() :])
+            if quoted
+            else line.split(" ", 1) + [""] * (" " not in line)
+        )
+        negative = grantee.startswith("-")
+        grantee = grantee.removeprefix("-")
+        if grantee in _FULL_RIGHTS_NAMES:
+            continue
+        kind, _, name = grantee.partition("=")
+        if grantee in ("anyone", "authenticated"):
+            identifier = ANYONE
+        elif kind in ("user", "group") and name:
+            try:
+                identifier = parse_identifier(
+                    ("" if kind == "user" else GROUP_PREFIX) + (name if "@" in name else f"{name}@{domain}")
+                )
+            except AddressInvalid as error:
+                complaints.append(f"{grantee!a} cannot have rights here: {error}")
+                continue
+        else:
+            complaints.append(f"{grantee!a} cannot have rights here")
+            continue
+        letters, _, words = rest.partition(":")
+        try:
+            rights = parse_rights(letters.strip() + "".join(_RIGHTS_BY_NAME[word] for word in words.split()))
+        except (ValueError, KeyError) as error:
+            complaints.append(f"{grantee!a} has an unknown right: {error}")
+            continue
+        entries.append(AclFileLine(identifier, rights, negative))
+    return entries, complaints
+
+
+def format_acl(entries: Iterable[AclEntry]) -> bytes:
+    """Return the access control list of a mailbox in the format of `dovecot-acl`."""
+    lines = []
+    for entry in entries:
+        grantee = entry.identifier
+        if grantee != ANYONE:
+            grantee = (
+                f"group={grantee.removeprefix(GROUP_PREFIX)}" if grantee.startswith(GROUP_PREFIX) else f"user={grantee}"
+            )
+        lines.append(f"{'-' if entry.grant.negative else ''}{grantee} {format_rights(entry.grant.rights)}\n")
+    return "".join(lines).encode()

@@ -1,0 +1,252 @@
+"""Controls the Dovecot on this host through `doveadm`: finds, copies and updates its users' mail.
+
+Everything here blocks.
+"""
+
+import os
+import re
+import subprocess
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import attrs
+
+from sora.core.mailbox.names import INBOX
+from sora.mail.account_report import format_path
+from sora.migration.maildir.folder_names import FolderLayout
+from sora.migration.safe_files import PathUnreadable
+
+MAILDIR: Final = "maildir"
+_ENCRYPTION: Final = "mail_crypt"
+_PLAIN_COPIES: Final = {
+    _ENCRYPTION: ("plugin/mail_crypt_save_version=0", "crypt_write_algorithm="),
+    "zlib": ("plugin/zlib_save=", "mail_compress_write_method="),
+    "mail_compress": ("plugin/zlib_save=", "mail_compress_write_method="),
+}
+"""Settings that make a plugin write messages unencrypted and uncompressed: for Dovecot up to 2.3, and from 2.4 on."""
+_SPLIT_LOCATION_KEYS: Final = frozenset({"CONTROL", "INBOX", "DIRNAME", "FULLDIRNAME", "MAILBOXDIR", "SUBSCRIPTIONS"})
+"""Keys of `mail_location` that move part of the mail, the UIDs or the keywords out of the Maildir."""
+_NO_LINK_OPTIONS: Final = ("-o", "maildir_copy_with_hardlinks=no")
+"""Makes `doveadm backup` rewrite each message.
+
+A hard link would keep it encrypted, or unencrypted, as the source is.
+"""
+_PROBE_NAMES: Final = ("x", "INBOX.x", "INBOX/x")
+"""Mailbox names to try: at least one belongs to a namespace, whatever the prefix of the namespace is."""
+_ANSWER_MAX: Final = 60.0
+"""Seconds to wait for an answer of `doveadm`. Commands that process all mail of a user have no limit."""
+
+
+@attrs.frozen
+class DovecotMailLocation:
+    """Where the mail and the filter scripts of a Dovecot user are."""
+
+    maildir: str
+    """The user's Maildir, or a copy if the mail is in another format or encrypted."""
+    scripts_path: str | None
+    """The user's filter scripts: a folder, or the file of the active script."""
+    is_copy: bool = False
+    """Whether `maildir` is a copy."""
+    layout: FolderLayout = FolderLayout.DOTS
+
+
+class Dovecot:
+    """The Dovecot on this host."""
+
+    def __init__(self, configuration: str | None) -> None:
+        """Use a configuration file; None stands for Dovecot's default."""
+        self._command = ["doveadm", *(["-c", configuration] if configuration is not None else [])]
+        self._plugins: frozenset[str] | None = None
+
+    def _run_doveadm(
+        self, arguments: Sequence[str], limit: float | None = _ANSWER_MAX, *, input_data: bytes = b""
+    ) -> str:
+        try:
+            answer = subprocess.run(  # noqa: S603  no shell is involved
+                [*self._command, *arguments], check=False, capture_output=True, timeout=limit, input=input_data
+            )
+        except FileNotFoundError:
+            raise PathUnreadable("doveadm is not here: this is to be called where Dovecot runs") from None
+        except subprocess.TimeoutExpired:
+            raise PathUnreadable("doveadm does not answer") from None
+        if answer.returncode:
+            output = (answer.stderr.strip() or answer.stdout.strip()).decode("utf-8", "replace").splitlines()
+            raise PathUnreadable(f"doveadm says: {format_path(output[-1][-300:]) if output else answer.returncode}")
+        return answer.stdout.decode("utf-8", "surrogateescape")
+
+    def list_users(self) -> list[str]:
+        """Return all users that Dovecot's user database can list. Raises `PathUnreadable`."""
+        return self._run_doveadm(["user", "*"]).split()
+
+    def find_mail_location(self, user: str, *, staging: str, copies: bool) -> DovecotMailLocation:
+        """Return where a user's mail and scripts are. Raises `PathUnreadable`.
+
+        Mail that is encrypted or not in a Maildir is copied to a Maildir below `staging`, if `copies` is set.
+        """
+        lines = self._run_doveadm(["user", user]).splitlines()
+        fields = dict(line.split("\t", 1) for line in lines if "\t" in line)
+        home = fields.get("home", "")
+        path, layout = self._find_maildir(user, fields, home)
+        # A user could have linked a folder in his home to the mail of others, which root can read.
+        if path is not None and home and path.startswith(f"{home}/") and _is_outside_home(path, home):
+            raise PathUnreadable(f"{format_path(path)} is a link, and links are not followed")
+        copied = path is None
+        if path is None:
+            path = os.path.abspath(os.path.join(staging, user.replace("/", "_")))
+            if copies:
+                self._copy_mail(user, path, newer="mail_path" in fields)
+        return DovecotMailLocation(path, _find_scripts(Path(home)) if home else None, copied, layout)
+
+    def _find_maildir(self, user: str, fields: dict[str, str], home: str) -> tuple[str | None, FolderLayout]:
+        """Return the Maildir with all mail of a user, and its layout; None if the mail has to be copied."""
+        if _ENCRYPTION in self._ask_plugins():
+            return None, FolderLayout.DOTS
+        if "mail_path" in fields:
+            path = _expand_home(fields["mail_path"], home)
+            layout = self._ask_layout(user, path)
+            return (path, layout) if layout is not None else (None, FolderLayout.DOTS)
+        return _parse_mail_location(fields.get("mail", ""), home)
+
+    def _ask_layout(self, user: str, path: str) -> FolderLayout | None:
+        """Return the layout of a Maildir, from the path that Dovecot 2.4 would give to a new mailbox.
+
+        None: the Maildir does not hold everything, or has another layout. The settings themselves are no help: their
+        defaults depend on the driver, and a namespace or the user database may override them.
+        """
+        if self._ask_control_folder(user, INBOX) != path:
+            return None
+        probe_path = next(filter(None, (self._ask_control_folder(user, name) for name in _PROBE_NAMES)), "")
+        return {f"{path}/.x": FolderLayout.DOTS, f"{path}/x": FolderLayout.FOLDERS}.get(probe_path)
+
+    def _ask_control_folder(self, user: str, mailbox: str) -> str:
+        """Return the folder with the UID list of a mailbox; empty if the name belongs to no namespace."""
+        try:
+            return self._run_doveadm(["mailbox", "path", "-u", user, "-t", "control", mailbox]).strip("\n").rstrip("/")
+        except PathUnreadable:
+            return ""
+
+    def _ask_plugins(self) -> frozenset[str]:
+        """Return the names of the mail plugins that Dovecot loads."""
+        if self._plugins is None:
+            try:
+                self._plugins = frozenset(re.findall(r"\w+", self._run_doveadm(["config", "-h", "mail_plugins"])))
+            except PathUnreadable:
+                self._plugins = frozenset()
+        return self._plugins
+
+    def _copy_mail(self, user: str, path: str, *, newer: bool) -> None:
+        """Create or update a Maildir copy of a user's mail, with the same UIDs and unencrypted, uncompressed messages.
+
+        `newer`: Dovecot has version 2.4 or later.
+        """
+        if not os.path.isdir(os.path.dirname(path)):
+            raise PathUnreadable(
+                f"there is no folder {format_path(os.path.dirname(path))} for a copy of what is no Maildir"
+            )
+        loaded = sorted(
+            {settings[newer] for plugin, settings in _PLAIN_COPIES.items() if plugin in self._ask_plugins()}
+        )
+        options = [word for setting in loaded for word in ("-o", setting)]
+        self._run_doveadm([*self._link_options(), *options, "backup", "-u", user, f"maildir:{path}"], limit=None)
+
+    def count_mail(self, user: str) -> tuple[int, int, int]:
+        """Return the numbers of mailboxes, messages and octets of a user. Raises `PathUnreadable`."""
+        answer = self._run_doveadm(["-f", "tab", "mailbox", "status", "-u", user, "messages vsize", "*"], limit=None)
+        # The first line has the names of the columns.
+        rows = [line.split("\t")[-2:] for line in answer.splitlines()[1:]]
+        return len(rows), sum(int(row[0]) for row in rows), sum(int(row[1]) for row in rows)
+
+    def assign_uids(self, user: str) -> None:
+        """Make Dovecot assign UIDs to all new messages of a user. Raises `PathUnreadable`."""
+        self._run_doveadm(["search", "-u", user, "mailbox", "*", "uid", "1"], limit=None)
+
+    # ------------------------------------------------------------ moving
+
+    def is_connected(self, user: str) -> bool:
+        """Tell whether a user has connections to Dovecot. Raises `PathUnreadable`."""
+        # The first line has the names of the columns.
+        return len(self._run_doveadm(["who", "-1", user]).splitlines()) > 1
+
+    def disconnect_user(self, user: str) -> None:
+        """Close a user's connections to Dovecot, if there are any."""
+        with suppress(PathUnreadable):
+            self._run_doveadm(["kick", user])
+
+    def raise_modseqs(self, user: str, modseq_min: int, raised_mailboxes: set[str]) -> None:
+        """Raise HIGHESTMODSEQ to at least `modseq_min` in all mailboxes except `raised_mailboxes`.
+
+        The mailboxes are then added to that set. Raises `PathUnreadable`.
+        """
+        for name in self._run_doveadm(["mailbox", "list", "-u", user]).splitlines():
+            if name not in raised_mailboxes:
+                self._run_doveadm(["mailbox", "update", "-u", user, "--min-highest-modseq", str(modseq_min), name])
+                raised_mailboxes.add(name)
+
+    def update_indexes(self, user: str) -> None:
+        """Update Dovecot's indexes after an export.
+
+        Otherwise the next delivery would hide changed flags for a while.
+        """
+        self._run_doveadm(["index", "-u", user, "*"], limit=None)
+
+    def replace_scripts(self, user: str, scripts: Mapping[str, bytes], active: str | None) -> None:
+        """Replace all filter scripts of a user; `active` is the active script. Raises `PathUnreadable`."""
+        lines = self._run_doveadm(["sieve", "list", "-u", user]).splitlines()
+        before = {line.removesuffix("ACTIVE").strip(): line.endswith(" ACTIVE") for line in lines}
+        for name, text in scripts.items():
+            self._run_doveadm(["sieve", "put", "-u", user, name], input_data=text)
+        if active is not None:
+            self._run_doveadm(["sieve", "activate", "-u", user, active])
+        elif any(before.values()):
+            self._run_doveadm(["sieve", "deactivate", "-u", user])
+        for name in before.keys() - scripts.keys():
+            self._run_doveadm(["sieve", "delete", "-u", user, name])
+
+    def save_message(self, user: str, mailbox: str, raw: bytes) -> None:
+        """Store a message in a mailbox, or in INBOX if the mailbox does not accept it. Raises `PathUnreadable`."""
+        for name in (mailbox, INBOX):
+            try:
+                self._run_doveadm(["save", "-u", user, "-m", name], input_data=raw)
+            except PathUnreadable:
+                if name == INBOX:
+                    raise
+            else:
+                return
+
+    def restore_copy(self, user: str, path: str) -> None:
+        """Replace a user's mail in Dovecot by the copy in `path`. Raises `PathUnreadable`."""
+        self._run_doveadm([*self._link_options(), "backup", "-R", "-u", user, f"maildir:{path}"], limit=None)
+
+    def _link_options(self) -> tuple[str, ...]:
+        return _NO_LINK_OPTIONS if _ENCRYPTION in self._ask_plugins() else ()
+
+
+def _expand_home(path: str, home: str) -> str:
+    return (f"{home}/{path[2:]}" if path.startswith("~/") else path).rstrip("/")
+
+
+def _parse_mail_location(mail: str, home: str) -> tuple[str | None, FolderLayout]:
+    """Parse `mail_location` of Dovecot up to 2.3 (`DRIVER:PATH:KEY=VALUE…`); returns the same as `_find_maildir`."""
+    driver, _, rest = mail.partition(":")
+    path, *settings = rest.split(":")
+    keys = dict(setting.partition("=")[::2] for setting in settings)
+    layout = {"maildir++": FolderLayout.DOTS, "fs": FolderLayout.FOLDERS}.get(keys.get("LAYOUT", "maildir++").lower())
+    if driver != MAILDIR or not path or layout is None or keys.keys() & _SPLIT_LOCATION_KEYS:
+        return None, FolderLayout.DOTS
+    return _expand_home(path, home), layout
+
+
+def _is_outside_home(path: str, home: str) -> bool:
+    return os.path.realpath(path) != os.path.realpath(home) + path.removeprefix(home).rstrip("/")
+
+
+def _find_scripts(home: Path) -> str | None:
+    """Return the path of a user's scripts, or None. A link is followed only if it stays within the user's home."""
+    own = os.path.realpath(home)
+    for name in ("sieve", ".dovecot.sieve"):
+        path = os.path.realpath(home / name)
+        if os.path.exists(path) and os.path.commonpath((own, path)) == own:
+            return path
+    return None

@@ -1,0 +1,177 @@
+"""Exports an account as a Maildir: its mailboxes, subscriptions, special uses and quota."""
+
+import fnmatch
+import os
+from collections.abc import Collection, Sequence
+from contextlib import closing
+from pathlib import Path
+from typing import Final
+
+from sora.core.errors import NoSuchMailbox
+from sora.core.mailbox.names import INBOX
+from sora.mail.account_report import AccountReport
+from sora.mail.storing.importing import MailboxExporter
+from sora.migration.bulk_run import BulkRun
+from sora.migration.maildir import scripts, subscriptions_file, writing
+from sora.migration.maildir.export_mailbox import DISK_FULL_ERRORS, ExportOptions, MailboxExport
+from sora.migration.maildir.folder_names import encode_mailbox
+from sora.migration.maildir.import_account import QUOTA_FILE, SPECIAL_USES_FILE
+from sora.migration.maildir.recorded_messages import use_state
+from sora.migration.maildir.state_database import MaildirStateDatabase
+from sora.migration.safe_files import PathMissing, PathUnreadable, open_folder
+from sora.storage.interfaces.accounts import AccountRow
+from sora.storage.interfaces.mail_store import MailStore
+from sora.storage.interfaces.model import MailboxRow
+
+NAME_MAX: Final = 255
+"""The longest folder name, in octets, on the usual file systems."""
+
+
+class AccountExport:
+    """The export of one account to a Maildir."""
+
+    def __init__(
+        self,
+        run: BulkRun,
+        exporter: MailboxExporter,
+        state: MaildirStateDatabase,
+        options: ExportOptions,
+        *,
+        account: AccountRow,
+        report: AccountReport,
+    ) -> None:
+        self._run = run
+        self._store = run.storage.store
+        self._exporter = exporter
+        self._state = state
+        self._options = options
+        self._account = account
+        self._report = report
+
+    async def export_account(self) -> None:
+        """Export the chosen mailboxes. Raises `PathUnreadable` and `OSError` if the Maildir cannot be written."""
+        listing = await self._store.mailboxes.read_listing(self._account.id)
+        selected_rows = [row for row in listing.mailboxes if self._is_wanted(row.name)]
+        # INBOX first: its folders make the path a Maildir.
+        selected_rows.sort(key=lambda row: (row.name != INBOX, row.name))
+        if self._options.dry_run:
+            for row in selected_rows:
+                await self._export_mailbox(-1, row)
+            return
+        if self._options.is_after_move and not self._state.is_complete:
+            raise PathUnreadable("the record of the export is missing, so that late messages cannot be found")
+        with open_folder(self._report.path) as root:
+            for row in selected_rows:
+                await self._export_mailbox(root, row)
+            if self._options.empty or self._options.is_after_move:
+                return
+            if self._options.delete and not self._options.patterns:
+                await self._delete_gone(root, {row.name for row in listing.mailboxes})
+            await self._run.threads.run(self._write_listings, root, listing.subscriptions, listing.mailboxes)
+            await self._write_quota(root, listing.mailboxes)
+
+    async def _delete_gone(self, root: int, present: Collection[str]) -> None:
+        """Remove exported or imported messages of mailboxes that the account no longer has."""
+        state = self._state
+        for name in sorted(state.list_mailboxes().keys() - present, reverse=True):
+            path, _ = encode_mailbox(name, self._options.layout)
+            try:
+                self._report.deleted += await self._run.threads.run(
+                    writing.remove_messages, root, path, state.list_messages(name)
+                )
+            except PathMissing:
+                pass
+            except PathUnreadable as error:
+                self._report.add_problem(name, str(error))
+                continue
+            state.forget_mailbox(name)
+            state.commit()
+
+    def _is_wanted(self, name: str) -> bool:
+        patterns = self._options.patterns
+        return not patterns or any(fnmatch.fnmatchcase(name, pattern) for pattern in patterns)
+
+    async def _export_mailbox(self, root: int, row: MailboxRow) -> None:
+        path, escaped = ("", False) if row.name == INBOX else encode_mailbox(row.name, self._options.layout)
+        if any(len(level) > NAME_MAX for level in path.split("/")):
+            self._report.add_problem(row.name, "its name is too long for a folder")
+            return
+        if escaped:
+            self._report.add_remark(
+                row.name, f"its folder is {path}: Dovecot reads that with mailbox_list_storage_escape_char = \\"
+            )
+        try:
+            opened = await self._store.mailboxes.open(self._account.id, row.name, claim_recent=False)
+        except NoSuchMailbox:
+            self._report.add_remark(row.name, "it was deleted meanwhile")
+            return
+        entries = await self._store.grants.read_acl_entries(row.id)
+        work = MailboxExport(
+            self._run, self._exporter, self._state, self._options, self._report, root=root, path=path, opened=opened
+        )
+        try:
+            await work.export_mailbox(entries)
+        except PathUnreadable as error:
+            self._report.add_problem(row.name, str(error))
+        except OSError as error:
+            if error.errno in DISK_FULL_ERRORS:
+                raise
+            self._report.add_problem(row.name, error.strerror or str(error))
+        else:
+            self._report.mailboxes += 1
+            if self._options.returns and not self._options.gap and work.dovecot_uid_next > row.uid_next:
+                await self._store.mailboxes.adopt_uid_numbering(row.id, row.uid_validity, work.dovecot_uid_next)
+
+    def _write_listings(self, root: int, subscriptions: Sequence[str], rows: Sequence[MailboxRow]) -> None:
+        writing.replace_file(
+            subscriptions_file.FILE_NAME,
+            subscriptions_file.format_subscriptions(subscriptions, self._options.layout),
+            within=root,
+        )
+        uses = "".join(f"{row.special_use}\t{row.name}\n" for row in rows if row.special_use is not None)
+        if uses:
+            writing.replace_file(SPECIAL_USES_FILE, uses.encode(), within=root)
+
+    async def _write_quota(self, root: int, rows: Sequence[MailboxRow]) -> None:
+        """Write the account's quota and usage to `maildirsize` (Maildir++)."""
+        limits = (await self._store.quotas.read_account_usage(self._account.id)).limits
+        rules = [f"{number}{letter}" for number, letter in ((limits.storage, "S"), (limits.messages, "C")) if number]
+        if rules:
+            held = f"{sum(row.size for row in rows)} {sum(row.messages for row in rows)}"
+            writing.replace_file(QUOTA_FILE, f"{','.join(rules)}\n{held}\n".encode(), within=root)
+
+
+async def export_scripts(store: MailStore, account: AccountRow, path: Path) -> int:
+    """Write an account's filter scripts to a folder, and return their number. Raises `OSError`."""
+    rows = await store.scripts.list_script_rows(account.id)
+    texts = await store.scripts.read_scripts([(account.id, row.name) for row in rows])
+    active = next((row.name for row in rows if row.active), None)
+    scripts.write_scripts(path, {name: text for (_, name), text in texts.items()}, active)
+    return len(texts)
+
+
+def make_maildir(path: Path) -> None:
+    """Create the folder of a Maildir, with the owner of its parent folder. Raises `OSError`."""
+    if path.is_dir():
+        return
+    os.makedirs(path, mode=0o700, exist_ok=True)
+    if os.geteuid() == 0:
+        owner = path.parent.stat()
+        os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
+
+
+async def export_maildir(run: BulkRun, options: ExportOptions, report: AccountReport) -> None:
+    """Export the mail and the filter scripts of one account. Raises `PathUnreadable`, `OSError` and `SoraError`."""
+    store = run.storage.store
+    account = await store.accounts.read_account(report.account)
+    if not (options.dry_run or options.is_after_move):
+        make_maildir(Path(report.path))
+    async with use_state(run, report, account, is_written=not options.dry_run, is_maildir=True) as state:
+        with closing(run.storage.make_bulk_reader()) as bodies:
+            exporter = MailboxExporter(store.messages, bodies)
+            await AccountExport(run, exporter, state, options, account=account, report=report).export_account()
+    if options.sieve_path is not None:
+        if options.dry_run:
+            report.scripts = len(await store.scripts.list_script_rows(account.id))
+        else:
+            report.scripts = await export_scripts(store, account, Path(options.sieve_path))

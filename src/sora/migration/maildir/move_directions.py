@@ -1,0 +1,286 @@
+"""The two directions of a move: from Dovecot to sora, and back."""
+
+import os
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from contextlib import closing
+from functools import partial
+from typing import Any, Final, TypeVar
+
+import attrs
+from twisted.internet.defer import Deferred
+
+from sora import aio
+from sora.core.account_name import parse_listed_name
+from sora.mail.account_report import AccountReport
+from sora.mail.storing.importing import ExportedMessage, MailboxExporter
+from sora.migration.bulk_run import BulkRun
+from sora.migration.maildir.dovecot import Dovecot, DovecotMailLocation
+from sora.migration.maildir.export_account import export_maildir
+from sora.migration.maildir.export_mailbox import ExportOptions
+from sora.migration.maildir.import_account import import_maildir
+from sora.migration.maildir.import_mailbox import ImportOptions
+from sora.migration.maildir.recorded_messages import use_state
+from sora.migration.maildir.state_database import ImportedMessage, MaildirStateDatabase, MessageToRecord
+from sora.migration.safe_files import PathUnreadable
+from sora.storage.interfaces.accounts import UID_GAP, AccountRow
+
+T = TypeVar("T")
+
+PROXY_CLOSE_TIME: Final = 2.0
+"""Seconds that proxies have to close a user's connections. Dovecot is then told to close the others."""
+DOVECOT_CLOSE_TIME_MAX: Final = 15.0
+MODSEQS_PER_SECOND: Final = 1_024
+"""The time in seconds, times this number, is a modseq above all earlier ones: mailboxes change less often."""
+
+
+class MoveFailed(Exception):
+    """A user was not moved; the text says why."""
+
+
+@attrs.frozen(kw_only=True)
+class MoveTools:
+    """The stores, the Dovecot and the options that a move uses."""
+
+    run: BulkRun
+    dovecot: Dovecot
+    staging: str
+    options: ImportOptions
+    report_step: Callable[[str, str], None]
+    """Called with the user and a description of each step."""
+
+    def run_in_thread(self, function: Callable[[], T]) -> "Deferred[T]":
+        """Run a function in a thread."""
+        return self.run.threads.run(function)
+
+    async def copy_user(self, report: AccountReport) -> None:
+        """Import the mail of the Dovecot user `report.account`. Raises `PathUnreadable` and `SoraError`."""
+        user, report.account = report.account, parse_listed_name(report.account)
+        dry_run = self.options.dry_run
+        home = await self.run_in_thread(
+            lambda: self.dovecot.find_mail_location(user, staging=self.staging, copies=not dry_run)
+        )
+        report.path = home.maildir
+        if home.is_copy and not os.path.isdir(home.maildir):
+            # A dry run makes no copy, and mail that was never copied cannot be compared.
+            await self.run.storage.store.accounts.read_account(report.account)
+            counts = await self.run_in_thread(lambda: self.dovecot.count_mail(user))
+            report.mailboxes, report.messages, report.octets = counts
+            report.add_remark(home.maildir, "Dovecot copies the mail there before the import")
+            return
+        if not (home.is_copy or dry_run):
+            await self.run_in_thread(lambda: self.dovecot.assign_uids(user))
+        await import_maildir(self.run, attrs.evolve(self.options, sieve_path=home.scripts_path), report)
+
+
+class MoveDirection(ABC):
+    """The steps of a move in one direction, for one user."""
+
+    def __init__(self, tools: MoveTools, account: AccountRow, user: str, home: DovecotMailLocation) -> None:
+        """`user` is the user's name in Dovecot."""
+        self.tools = tools
+        self.account = account
+        self.user = user
+        self.location = home
+
+    @property
+    @abstractmethod
+    def has_moved(self) -> bool:
+        """Whether the user has moved already."""
+
+    @abstractmethod
+    async def find_problems(self) -> list[str]:
+        """Return the problems that are known before the new server is changed. Raises `MoveFailed`."""
+
+    @abstractmethod
+    async def prepare(self) -> None:
+        """Do what is necessary before the first pass."""
+
+    @abstractmethod
+    async def run_pass(self) -> AccountReport:
+        """Copy all changes to the new server, and return the report."""
+
+    @abstractmethod
+    async def wait_until_quiet(self) -> None:
+        """Wait until the user has no connections to the old server. Raises `MoveFailed`."""
+
+    @abstractmethod
+    async def finish(self) -> list[str]:
+        """Complete the move after the last pass, and return the problems."""
+
+    @abstractmethod
+    async def fetch_late_mail(self) -> AccountReport:
+        """Copy messages that arrived on the old server after the move, and return the report."""
+
+    async def _import_from_dovecot(self) -> AccountReport:
+        """Import new mail and changes from Dovecot; after the move only messages that arrived late."""
+        tools, user, scripts = self.tools, self.user, self.location.scripts_path
+        if self.location.is_copy:
+            await tools.run_in_thread(
+                lambda: tools.dovecot.find_mail_location(user, staging=tools.staging, copies=True)
+            )
+        elif self.account.moved_at is None:
+            await tools.run_in_thread(lambda: tools.dovecot.assign_uids(user))
+        options = attrs.evolve(tools.options, sieve_path=scripts)
+        return await tools.run.run_for_account(user, self.location.maildir, partial(import_maildir, tools.run, options))
+
+
+class MoveToSora(MoveDirection):
+    """The move of a user from Dovecot to sora."""
+
+    @property
+    def has_moved(self) -> bool:
+        return self.account.moved_at is not None
+
+    async def find_problems(self) -> list[str]:
+        return []
+
+    async def prepare(self) -> None:
+        """Do nothing."""
+
+    async def run_pass(self) -> AccountReport:
+        report = await self._import_from_dovecot()
+        self.tools.run.on_report(report)
+        return report
+
+    async def finish(self) -> list[str]:
+        return []
+
+    async def wait_until_quiet(self) -> None:
+        tools, user = self.tools, self.user
+        began = time.monotonic()
+        while await tools.run_in_thread(lambda: tools.dovecot.is_connected(user)):
+            waited = time.monotonic() - began
+            if waited > DOVECOT_CLOSE_TIME_MAX:
+                raise MoveFailed("Dovecot does not close the connections")
+            if waited > PROXY_CLOSE_TIME:
+                await tools.run_in_thread(lambda: tools.dovecot.disconnect_user(user))
+            await aio.sleep(tools.run.clock, 0.1)
+
+    async def fetch_late_mail(self) -> AccountReport:
+        report = await self._import_from_dovecot()
+        if report.messages or report.problems:
+            self.tools.run.on_report(report)
+        return report
+
+
+class MoveToDovecot(MoveDirection):
+    """The move of a user from sora to Dovecot."""
+
+    def __init__(self, tools: MoveTools, account: AccountRow, user: str, home: DovecotMailLocation) -> None:
+        super().__init__(tools, account, user, home)
+        self._raised_mailboxes: set[str] = set()
+
+    @property
+    def has_moved(self) -> bool:
+        return self.account.moved_at is None
+
+    async def find_problems(self) -> list[str]:
+        """Import the mail that only Dovecot has. Without the record of the import, an export writes all mail again."""
+        problems = await self._import_arrived()
+        if problems and self.location.is_copy:
+            await self._require_record_or_no_mail()
+        return problems
+
+    async def _require_record_or_no_mail(self) -> None:
+        """Raise `MoveFailed` if the copy would get other UIDs than Dovecot has: `doveadm` then deletes mailboxes."""
+        tools, report = self.tools, AccountReport(self.user, self.location.maildir)
+        async with use_state(tools.run, report, self.account, is_written=False) as state:
+            is_recorded = state.is_complete
+        if not is_recorded and (await tools.run_in_thread(lambda: tools.dovecot.count_mail(self.user)))[1]:
+            raise MoveFailed("without the record of the import, the mail that Dovecot still has could be lost")
+
+    async def prepare(self) -> None:
+        await self._export_to_dovecot(empty=True)
+        await self._raise_modseqs()
+
+    async def _raise_modseqs(self) -> None:
+        """Raise Dovecot's modseqs above those that clients know from sora, so that clients notice later changes."""
+        dovecot, least = self.tools.dovecot, int(time.time() * MODSEQS_PER_SECOND)
+        if not self.location.is_copy:
+            await self.tools.run_in_thread(lambda: dovecot.raise_modseqs(self.user, least, self._raised_mailboxes))
+            await self.tools.run_in_thread(lambda: dovecot.update_indexes(self.user))
+
+    async def run_pass(self) -> AccountReport:
+        return await self._run_export_pass()
+
+    async def _run_export_pass(self, gap: int = 0) -> AccountReport:
+        # An import would renew the copy from Dovecot, and so remove what was exported to it.
+        problems = [] if self.location.is_copy else await self._import_arrived()
+        report = await self._export_to_dovecot(delete=True, gap=gap)
+        report.problems += problems
+        self.tools.run.on_report(report)
+        if report.renumbered:
+            self._raised_mailboxes.clear()
+        await self._raise_modseqs()
+        return report
+
+    async def _import_arrived(self) -> list[str]:
+        """Import messages that have arrived in Dovecot, and return the problems."""
+        report = await self._import_from_dovecot()
+        if report.messages or report.problems:
+            self.tools.run.on_report(report)
+        return report.problems
+
+    async def wait_until_quiet(self) -> None:
+        await self.tools.run.storage.store.accounts.disconnect(self.account.id)
+        await aio.sleep(self.tools.run.clock, PROXY_CLOSE_TIME)
+
+    async def finish(self) -> list[str]:
+        tools, store = self.tools, self.tools.run.storage.store
+        report = await self._run_export_pass(UID_GAP)
+        # Even if the record of the import was lost, that of the export now tells which messages arrive late.
+        async with use_state(tools.run, report, self.account, is_written=True) as state:
+            state.record_end()
+        if self.location.is_copy:
+            await tools.run_in_thread(lambda: tools.dovecot.restore_copy(self.user, self.location.maildir))
+        rows = await store.scripts.list_script_rows(self.account.id)
+        texts = await store.scripts.read_scripts([(self.account.id, row.name) for row in rows])
+        active = next((row.name for row in rows if row.active), None)
+        scripts = {name: text for (_, name), text in texts.items()}
+        if scripts:
+            await tools.run_in_thread(lambda: tools.dovecot.replace_scripts(self.user, scripts, active))
+        return report.problems
+
+    async def fetch_late_mail(self) -> AccountReport:
+        report = await (
+            self._save_late_mail() if self.location.is_copy else self._export_to_dovecot(is_after_move=True)
+        )
+        if report.messages or report.problems:
+            self.tools.run.on_report(report)
+        return report
+
+    async def _save_late_mail(self) -> AccountReport:
+        """Store messages that arrived here late in Dovecot, if its mail is no Maildir. Raises `PathUnreadable`."""
+        tools, store, report = self.tools, self.tools.run.storage.store, AccountReport(self.user, self.location.maildir)
+        async with use_state(tools.run, report, self.account, is_written=True) as state:
+            if not state.is_complete:
+                raise PathUnreadable("the record of the export is missing, so that late messages cannot be found")
+            with closing(tools.run.storage.make_bulk_reader()) as bodies:
+                for row in (await store.mailboxes.read_listing(self.account.id)).mailboxes:
+                    exported_uids = {message.uid for message in state.list_messages(row.name).values()}
+                    opened = await store.mailboxes.open(self.account.id, row.name, claim_recent=False)
+                    late_uids = [uid for uid in opened.columns.uids if uid not in exported_uids]
+                    async for part in MailboxExporter(store.messages, bodies).read_messages(row.id, late_uids):
+                        for message in part:
+                            await self._save_message(report, state, row.name, message)
+        return report
+
+    async def _save_message(
+        self, report: AccountReport, state: MaildirStateDatabase, mailbox: str, message: ExportedMessage
+    ) -> None:
+        raw = message.raw
+        if isinstance(raw, Exception):
+            report.add_problem(f"{mailbox} UID {message.uid}", str(raw))
+            return
+        await self.tools.run_in_thread(lambda: self.tools.dovecot.save_message(self.user, mailbox, raw))
+        name = f"late.{message.uid}"
+        state.record_messages(mailbox, [MessageToRecord(name, name, "", len(raw), ImportedMessage(message.uid, ""))])
+        state.commit()
+        report.messages += 1
+        report.octets += len(raw)
+
+    async def _export_to_dovecot(self, **chosen: Any) -> AccountReport:
+        options, run = ExportOptions(layout=self.location.layout, returns=True, **chosen), self.tools.run
+        return await run.run_for_account(self.user, self.location.maildir, partial(export_maildir, run, options))

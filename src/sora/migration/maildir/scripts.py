@@ -1,0 +1,94 @@
+"""Reads and writes filter scripts in Pigeonhole's format: files `NAME.sieve`, and a link to the active script."""
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+import attrs
+
+from sora.core.limits import SIEVE_SCRIPT_MAX
+from sora.migration.safe_files import PathUnreadable, open_folder, read_file
+
+SCRIPT_ENDING: Final = ".sieve"
+ACTIVE_LINK: Final = ".dovecot.sieve"
+"""The link to the active script, in the folder or beside it."""
+_DEFAULT_NAME: Final = "main"
+"""The name of a script whose file has no name of its own, such as `.dovecot.sieve`."""
+
+
+@attrs.frozen
+class MaildirScript:
+    """A filter script, and whether it is active."""
+
+    name: str
+    text: bytes
+    is_active: bool
+    file: str
+
+
+def find_scripts(path: Path) -> Iterator[MaildirScript | tuple[str, str]]:
+    """Yield the scripts of a folder, or the single script of a file, which is active.
+
+    Files that cannot be read are yielded as pairs of name and reason. Raises `PathUnreadable` if the path does not
+    exist.
+    """
+    if not path.is_dir():
+        with open_folder(str(path.parent)) as folder:
+            # The path may be the link to the active script, which has to be followed.
+            name = path.name if not path.is_symlink() else os.readlink(path)
+        target = path.parent / name
+        with open_folder(str(target.parent)) as folder:
+            try:
+                text = read_file(target.name, within=folder, size_max=SIEVE_SCRIPT_MAX)[0]
+            except FileNotFoundError:
+                raise PathUnreadable("there is no such file") from None
+        called = target.name.removeprefix(".").removesuffix(SCRIPT_ENDING)
+        yield MaildirScript(_DEFAULT_NAME if called in ("", "dovecot") else called, text, True, str(path))
+        return
+    active = _find_active(path)
+    with open_folder(str(path)) as folder:
+        for name in sorted(os.listdir(folder)):
+            if not name.endswith(SCRIPT_ENDING) or name.startswith("."):
+                continue
+            try:
+                text = read_file(name, within=folder, size_max=SIEVE_SCRIPT_MAX)[0]
+            except (FileNotFoundError, PathUnreadable) as error:
+                yield name, str(error)
+            else:
+                yield MaildirScript(name.removesuffix(SCRIPT_ENDING), text, name == active, name)
+
+
+def _find_active(path: Path) -> str | None:
+    for link in (path / ACTIVE_LINK, path.parent / ACTIVE_LINK):
+        if link.is_symlink():
+            target = Path(os.path.normpath(link.parent / os.readlink(link)))
+            if target.parent == Path(os.path.normpath(path)):
+                return target.name
+    return None
+
+
+def write_scripts(path: Path, scripts: dict[str, bytes], active: str | None) -> None:
+    """Write scripts into a folder, with the link to the active one. Raises `OSError`.
+
+    Other scripts in the folder stay.
+    """
+    path.mkdir(parents=True, exist_ok=True)
+    for name, text in scripts.items():
+        file = path / f"{make_file_name(name)}{SCRIPT_ENDING}"
+        arriving = file.with_name(f".{file.name}.new")
+        arriving.write_bytes(text)
+        os.replace(arriving, file)
+    link = path / ACTIVE_LINK
+    if active is not None:
+        arriving = link.with_name(f"{ACTIVE_LINK}.new")
+        arriving.unlink(missing_ok=True)
+        arriving.symlink_to(f"{make_file_name(active)}{SCRIPT_ENDING}")
+        os.replace(arriving, link)
+    elif link.is_symlink():
+        link.unlink()
+
+
+def make_file_name(script: str) -> str:
+    """Return the file name of a script, without its ending."""
+    return script.replace("/", "_").removeprefix(".") or _DEFAULT_NAME

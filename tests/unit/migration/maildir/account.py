@@ -1,0 +1,83 @@
+"""An account in memory, and a Maildir beside it: imports and exports without a database or a reactor."""
+
+from collections.abc import Callable, Coroutine
+from functools import partial
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, TypeVar
+
+from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from sora.admin.migration.bulk_command import RunProgress
+from sora.config.model import Configuration
+from sora.mail.account_report import AccountReport
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.reading.body_reader import CachedBodyReader
+from sora.migration.bulk_run import BulkRun
+from sora.migration.maildir import export_account, export_mailbox, import_account, import_mailbox
+from sora.storage.interfaces.model import MailboxRow
+from tests.integration.admin.dovecot_maildir import MaildirBuilder
+from tests.memory.store import MemoryObjects, MemoryStore
+
+ANN = "ann@example.org"
+T = TypeVar("T")
+
+
+def run(function: Callable[..., T], /, *args: Any) -> "Deferred[T]":
+    """Run at once what would have a thread or a process."""
+    return maybeDeferred(function, *args)
+
+
+class AccountCase(SynchronousTestCase):
+    """Tests with an account that has the default mailboxes, and a Maildir with an empty INBOX."""
+
+    def setUp(self) -> None:
+        self.clock = Clock()
+        self.clock.advance(1_700_000_000)
+        self.store: Any = MemoryStore(self.clock)
+        self.objects = MemoryObjects(self.clock)
+        self.get_result(self.store.accounts.create(ANN, "x", DEFAULT_MAILBOXES))
+        self.account = self.get_result(self.store.accounts.read_account(ANN))
+        self.made = MaildirBuilder(Path(self.mktemp()).absolute())
+        self.made.mailbox("", 1_600_000_001, uid_next=1)
+
+    def get_result(self, work: "Deferred[Any] | Coroutine[Any, Any, Any]") -> Any:
+        """Return the result of work that completes synchronously."""
+        return self.successResultOf(work if isinstance(work, Deferred) else Deferred.fromCoroutine(work))
+
+    def row(self, name: str = "INBOX") -> MailboxRow:
+        """Read a mailbox."""
+        found: MailboxRow = self.get_result(self.store.mailboxes.find(self.account.id, name))
+        return found
+
+    def make_run(self) -> BulkRun:
+        """Return what a command has, without threads and processes."""
+        make_reader = partial(CachedBodyReader, self.store.bodies, self.objects, clock=self.clock, memory_max=0)
+        storage: Any = SimpleNamespace(store=self.store, objects=self.objects, make_bulk_reader=make_reader)
+        at_once: Any = SimpleNamespace(run=run, count=0)
+        return BulkRun(
+            storage=storage,
+            configuration=Configuration(),
+            clock=self.clock,
+            threads=at_once,
+            workers=at_once,
+            progress=RunProgress(self.clock, shown=False),
+            jobs=1,
+            on_report=lambda report: None,
+        )
+
+    def import_maildir(self, **options: Any) -> AccountReport:
+        """Import the Maildir."""
+        report = AccountReport(ANN, str(self.made.path))
+        chosen = import_mailbox.ImportOptions(**{"size_max": 100_000} | options)
+        self.get_result(import_account.import_maildir(self.make_run(), chosen, report))
+        return report
+
+    def export_maildir(self, **options: Any) -> AccountReport:
+        """Export into the Maildir."""
+        report = AccountReport(ANN, str(self.made.path))
+        chosen = export_mailbox.ExportOptions(**options)
+        self.get_result(export_account.export_maildir(self.make_run(), chosen, report))
+        return report

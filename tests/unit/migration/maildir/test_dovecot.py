@@ -1,0 +1,159 @@
+"""Tests of locating a user's mail in Dovecot, with a fake doveadm."""
+
+import os
+from pathlib import Path
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from sora.migration.maildir.dovecot import Dovecot, DovecotMailLocation
+from sora.migration.maildir.folder_names import FolderLayout
+from sora.migration.safe_files import PathUnreadable
+
+DOVEADM = """#!/bin/sh
+echo "$@" >> {folder}/asked
+case "$*" in
+"-c x user *") printf 'ann@example.org\\nbob@example.org\\n' ;;
+*"user ann@example.org") printf 'field\\tvalue\\nhome\\t{folder}\\nmail\\tmaildir:~/Maildir:LAYOUT=fs\\n' ;;
+*"user bob@example.org") printf 'field\\tvalue\\nhome\\t{folder}/bob\\nmail\\tmdbox:~/mdbox\\n' ;;
+*"user eve@example.org") printf 'field\\tvalue\\nhome\\t{folder}\\nmail\\tmaildir:~/Maildir:CONTROL=/x\\n' ;;
+*backup*) ;;
+*) echo "userdb lookup: user doesn't exist" >&2; exit 67 ;;
+esac
+"""
+
+
+# `doveadm user` of 2.4 names neither the driver nor the layout; `doveadm mailbox path` computes the path of any name.
+DOVEADM_2_4 = """#!/bin/sh
+echo "$@" >> {folder}/asked
+case "$*" in
+*"config -h mail_plugins") echo "{plugins}" ;;
+*"user ann@example.org") printf 'field\\tvalue\\nuid\\t8\\ngid\\t8\\nhome\\t{folder}\\nmail_path\\t{folder}/Mail\\n' ;;
+*"mailbox path -u ann@example.org -t control INBOX") echo {inbox} ;;
+*"mailbox path -u ann@example.org -t control {prefix}x") echo {other} ;;
+*"mailbox path "*) echo ;;
+*backup*) ;;
+*) exit 64 ;;
+esac
+"""
+
+
+class DoveadmCase(SynchronousTestCase):
+    """Base for tests with a scripted doveadm."""
+
+    def setUp(self) -> None:
+        self.folder = Path(self.mktemp()).absolute()
+        (self.folder / "staging").mkdir(parents=True)
+        self.patch(os, "environ", {**os.environ, "PATH": f"{self.folder}:{os.environ['PATH']}"})
+        self.staging = str(self.folder / "staging")
+
+    def install(self, script: str, **more: str) -> None:
+        program = self.folder / "doveadm"
+        program.write_text(script.format(folder=self.folder, **more))
+        program.chmod(0o755)
+
+    def home(self, user: str = "ann@example.org", *, copies: bool = True) -> DovecotMailLocation:
+        return Dovecot("x").find_mail_location(user, staging=self.staging, copies=copies)
+
+
+class Dovecot24Tests(DoveadmCase):
+    """Dovecot 2.4, whose settings have other names."""
+
+    def answer(self, inbox: str, other: str, *, prefix: str = "", plugins: str = "quota") -> DovecotMailLocation:
+        self.install(DOVEADM_2_4, inbox=inbox, other=other, prefix=prefix, plugins=plugins)
+        return self.home()
+
+    def test_migration_detects_the_maildir_layout_from_the_paths_that_doveadm_prints(self) -> None:
+        mail = f"{self.folder}/Mail"
+        for other, prefix, layout in (
+            (f"{mail}/.x", "", FolderLayout.DOTS),
+            (f"{mail}/x", "", FolderLayout.FOLDERS),
+            (f"{mail}/.x", "INBOX.", FolderLayout.DOTS),
+            (f"{mail}/x", "INBOX/", FolderLayout.FOLDERS),
+        ):
+            self.assertEqual(self.answer(mail, other, prefix=prefix), DovecotMailLocation(mail, None, layout=layout))
+
+    def test_migration_from_dovecot_uses_a_temporary_maildir_for_formats_such_as_dbox(self) -> None:
+        mail, copy = f"{self.folder}/Mail", DovecotMailLocation(f"{self.staging}/ann@example.org", None, is_copy=True)
+        for inbox, other in (
+            (f"{mail}/mailboxes/INBOX/dbox-Mails", f"{mail}/mailboxes/x/dbox-Mails"),
+            ("/var/control", "/var/control/.x"),
+            (mail, f"{mail}/x/Messages"),
+            (mail, ""),
+        ):
+            self.assertEqual(self.answer(inbox, other), copy, inbox)
+
+    def test_migration_tells_doveadm_not_to_compress_or_encrypt_the_temporary_maildir(self) -> None:
+        mail = f"{self.folder}/Mail"
+        self.assertTrue(self.answer(mail, f"{mail}/.x", plugins="mail_compress mail_crypt").is_copy)
+        self.assertIn(
+            "-c x -o maildir_copy_with_hardlinks=no -o crypt_write_algorithm= -o mail_compress_write_method= "
+            f"backup -u ann@example.org maildir:{self.staging}/ann@example.org\n",
+            (self.folder / "asked").read_text(),
+        )
+
+
+class DovecotTests(DoveadmCase):
+    """Parsing the output of `doveadm user`."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.install(DOVEADM)
+
+    def test_dovecot_maildir_is_read_in_place_without_a_copy(self) -> None:
+        (self.folder / "sieve").mkdir()
+        self.assertEqual(Dovecot("x").list_users(), ["ann@example.org", "bob@example.org"])
+        expected = DovecotMailLocation(f"{self.folder}/Maildir", f"{self.folder}/sieve", layout=FolderLayout.FOLDERS)
+        self.assertEqual(self.home("ann@example.org"), expected)
+
+    def test_migration_counts_the_messages_of_all_dovecot_mailboxes(self) -> None:
+        told = "mailbox\\\\tmessages\\\\tvsize\\\\nWork\\\\t1\\\\t36\\\\nINBOX\\\\t2\\\\t72\\\\n"
+        self.install(DOVEADM.replace(" in\n", f' in\n*"-f tab mailbox status"*) printf "{told}" ;;\n', 1))
+        self.assertEqual(Dovecot("x").count_mail("ann@example.org"), (2, 3, 108))
+
+    def test_dovecot_migration_follows_no_symlinks_out_of_the_home_directory(self) -> None:
+        (self.folder / "sieve").symlink_to("/etc")
+        self.assertIsNone(self.home("ann@example.org").scripts_path)
+        (self.folder / "mine.sieve").touch()
+        (self.folder / ".dovecot.sieve").symlink_to("mine.sieve")
+        self.assertEqual(self.home("ann@example.org").scripts_path, f"{self.folder}/mine.sieve")
+        (self.folder / "Maildir").symlink_to("/etc")
+        with self.assertRaisesRegex(PathUnreadable, "Maildir is a link"):
+            self.home("ann@example.org")
+
+    def test_dovecot_migration_converts_mail_from_mdbox_format_to_a_temporary_maildir(self) -> None:
+        for user in ("bob@example.org", "eve@example.org"):
+            self.assertEqual(self.home(user, copies=False).maildir, f"{self.staging}/{user}")
+        self.assertNotIn("backup", (self.folder / "asked").read_text())
+        self.home("bob@example.org")
+        expected = f"-c x backup -u bob@example.org maildir:{self.staging}/bob@example.org\n"
+        self.assertIn(expected, (self.folder / "asked").read_text())
+        with self.assertRaisesRegex(PathUnreadable, "there is no folder"):
+            Dovecot("x").find_mail_location("bob@example.org", staging=f"{self.folder}/none", copies=True)
+
+    def test_migration_uses_doveadm_to_make_a_decrypted_copy_of_encrypted_mail(self) -> None:
+        self.install(DOVEADM.replace(" in\n", ' in\n*"config -h mail_plugins") echo " zlib mail_crypt" ;;\n', 1))
+        self.assertEqual(self.home().maildir, f"{self.staging}/ann@example.org")
+        self.assertIn(
+            "-c x -o maildir_copy_with_hardlinks=no -o plugin/mail_crypt_save_version=0 -o plugin/zlib_save= "
+            "backup -u ann@example.org maildir:",
+            (self.folder / "asked").read_text(),
+        )
+
+    def test_migration_back_to_dovecot_turns_off_hard_links_if_dovecot_uses_the_mail_crypt_plugin(self) -> None:
+        self.install(DOVEADM.replace(" in\n", ' in\n*"config -h mail_plugins") echo "mail_crypt" ;;\n', 1))
+        Dovecot("x").restore_copy("ann@example.org", "/copy")
+        expected = "-c x -o maildir_copy_with_hardlinks=no backup -R -u ann@example.org maildir:/copy\n"
+        self.assertIn(expected, (self.folder / "asked").read_text())
+
+    def test_dovecot_migration_copies_a_maildir_with_doveadm_if_the_layout_is_unsupported(self) -> None:
+        for more in ("LAYOUT=index", "SUBSCRIPTIONS=other", "LAYOUT=fs:DIRNAME=mail"):
+            self.install(DOVEADM.replace("LAYOUT=fs", more))
+            self.assertTrue(self.home().is_copy, more)
+
+    def test_migration_reports_errors_of_doveadm(self) -> None:
+        with self.assertRaisesRegex(PathUnreadable, "doveadm says: userdb lookup: user doesn't exist"):
+            self.home("none@example.org")
+        (self.folder / "doveadm").unlink()
+        self.patch(os, "environ", {**os.environ, "PATH": str(self.folder)})
+        with self.assertRaisesRegex(PathUnreadable, "doveadm is not here"):
+            self.home("none@example.org")

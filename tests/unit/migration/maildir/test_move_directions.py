@@ -1,0 +1,64 @@
+"""Tests of the move back to a Dovecot whose mail is no Maildir, so that the Maildir here is a copy."""
+
+from types import SimpleNamespace
+from typing import Any
+
+from sora.migration.maildir.dovecot import DovecotMailLocation
+from sora.migration.maildir.import_mailbox import ImportOptions
+from sora.migration.maildir.move_directions import MoveToDovecot, MoveTools
+from sora.migration.maildir.moves import AccountMoves, MovePlan
+from sora.migration.maildir.state_database import FILE_NAME, MaildirStateDatabase
+from tests.integration.admin.dovecot_maildir import mail
+from tests.unit.migration.maildir.account import ANN, AccountCase
+
+
+class MoveBackTests(AccountCase):
+    """Ann's message `One` was copied from Dovecot."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.made.add("", mail("One"), 1, "")
+        self.import_maildir(preserve_uids=True)
+        self.saved: list[tuple[str, bytes]] = []
+        self.steps: list[str] = []
+        self.location = DovecotMailLocation(str(self.made.path), None, is_copy=True)
+        dovecot: Any = SimpleNamespace(
+            find_mail_location=lambda *_, **__: self.location,
+            count_mail=lambda _: (1, 1, 100),
+            save_message=lambda _, mailbox, raw: self.saved.append((mailbox, raw)),
+        )
+        self.tools = MoveTools(
+            run=self.make_run(),
+            dovecot=dovecot,
+            staging="",
+            options=ImportOptions(size_max=100_000, preserve_uids=True, delete=True, is_part_of_move=True),
+            report_step=lambda _, text: self.steps.append(text),
+        )
+
+    def fetch_late_mail(self) -> None:
+        self.get_result(MoveToDovecot(self.tools, self.account, ANN, self.location).fetch_late_mail())
+
+    def test_late_message_is_saved_in_dovecot_once(self) -> None:
+        self.get_result(
+            self.tools.run.make_appender().append(self.row().id, mail("Late"), account=self.account.id, address=ANN)
+        )
+        self.fetch_late_mail()
+        self.fetch_late_mail()
+        self.assertEqual(self.saved, [("INBOX", mail("Late"))])
+
+    def test_message_that_a_killed_import_has_stored_is_not_saved_in_dovecot_again(self) -> None:
+        self.made.add("", mail("Two"), 2, "")
+        killing = self.patch(MaildirStateDatabase, "record_messages", lambda *_: 1 / 0)
+        self.assertRaises(self.failureException, self.import_maildir, preserve_uids=True)
+        killing.restore()
+        self.fetch_late_mail()
+        self.assertEqual((self.row().messages, self.saved), (2, []))
+
+    def test_move_without_the_record_of_the_import_is_refused_before_it_writes_a_second_file(self) -> None:
+        self.get_result(self.store.accounts.pause(self.account.id, 30))
+        self.get_result(self.store.accounts.move_to_backend(self.account.id, "sora", is_served_here=True))
+        (self.made.path / FILE_NAME).unlink()
+        move = AccountMoves(self.tools).move_user(ANN, MovePlan(backend="", to_dovecot=True, ignores_problems=True))
+        self.assertFalse(self.get_result(move))
+        self.assertIn("the mail that Dovecot still has could be lost", self.steps[-1])
+        self.assertEqual(len([*self.made.path.glob("cur/*"), *self.made.path.glob("new/*")]), 1)
