@@ -14,11 +14,11 @@ from sora.admin.commands.cells import CellReport
 from sora.admin.commands.check import _CheckReport
 from sora.admin.commands.deliver import DeliveryResult
 from sora.admin.commands.describe import _DescribeReport
-from sora.admin.doctor.examined_service import DoctorFinding
 from sora.admin.move.mover import MoveReport
 from sora.auth.throttle import ThrottledParty
 from sora.core.quota import QuotaUsage
 from sora.directory.sync import DirectorySyncReport
+from sora.host.checks.examined_service import DoctorFinding
 from sora.mail.account_report import AccountReport
 from sora.mail.mailbox.recovery import RestoredPart
 from sora.recovery.import_report import RebuildTotals

@@ -8,13 +8,13 @@ from twisted.internet.task import Clock
 from twisted.trial import unittest
 
 from sora import aio
-from sora.admin.doctor.cell_checks import check_cells
-from sora.admin.doctor.host_probe import HostProbe
 from sora.admin.move.mover import AccountMover, find_node_obstacle
 from sora.app.cells import node_presence
 from sora.app.cells.node_presence import NodePresence
 from sora.app.wiring.storage import open_storage
 from sora.core.errors import DatabaseUnavailable, Impossible, Temporary
+from sora.host.checks.cell_checks import check_cells
+from sora.host.checks.host_probe import HostProbe
 from sora.storage.postgres.cells.running_nodes import RunningNode, list_running_nodes
 from tests.contract.base import ADDRESS
 from tests.faults.environment import SKIP_LONG

@@ -8,13 +8,13 @@ from twisted.logger import capturedLogs
 
 from sora import aio
 from sora.admin.client.local_caller import make_local_caller
-from sora.admin.doctor.cell_checks import check_cells
-from sora.admin.doctor.host_probe import HostProbe
 from sora.app.cells.cell_lookups import AllCellsLookup, AllCellsSignIns, CellQueries
 from sora.app.wiring.storage import open_for_administration
 from sora.auth.claimed_accounts import ClaimedAccounts
 from sora.auth.claims import SignInClaim
 from sora.core.errors import AddressPassesOn, ObjectStoreUnavailable
+from sora.host.checks.cell_checks import check_cells
+from sora.host.checks.host_probe import HostProbe
 from sora.recovery.journal.fence import JournalFence
 from sora.recovery.state_gate import CELL_CHECK_LIFETIME
 from sora.servers.admin_api.forwards import set_forward

@@ -15,7 +15,7 @@ import subprocess
 from email.message import Message
 from email.utils import formatdate, make_msgid
 
-from sora.admin.quickstart.host import wait_until
+from sora.host.setup.host import wait_until
 
 PASSWORD = "a-long-secret"
 ANN, BOSS = "ann@example.org", "boss@example.org"

@@ -14,7 +14,6 @@ from twisted.internet.defer import fail, succeed
 from twisted.internet.threads import deferToThread
 
 from sora import aio
-from sora.admin.doctor.service_checks import check_user_directory
 from sora.app.cells.cell_lookups import AllCellsLookup, CellQueries
 from sora.app.wiring.address_lookup import stack_lookups
 from sora.app.wiring.user_directory import make_user_directory
@@ -35,6 +34,7 @@ from sora.core.rights import RightsEdit, parse_rights
 from sora.directory.group_links import link_group, unlink_group
 from sora.directory.people import PasswordVerdict
 from sora.directory.sync import DirectorySync, DirectorySyncReport
+from sora.host.checks.service_checks import check_user_directory
 from sora.jobs.directory_sync import LEASE, DirectorySyncJob
 from sora.mail.address_directory import provide_account
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES

@@ -99,7 +99,7 @@ class TerminalTests(unittest.SynchronousTestCase):
         writes = re.compile(r"click\.(?:echo|secho|style)\(|\bprint\(|std(?:out|err)\.write")
         found = [
             f"{file.relative_to(folder)}: {line.strip()}"
-            for package in ("admin", "migration")
+            for package in ("admin", "host", "migration")
             for file in (folder / package).rglob("*.py")
             for line in file.read_text().splitlines()
             if writes.search(line) and file.name != "terminal.py"

@@ -112,8 +112,8 @@ class GateBypassTests(SynchronousTestCase):
             "HttpCarrier": {"app/wiring/relaying.py"},
             "make_carrier": {"app/wiring/relaying.py"},
             "SmtpConnection": {"relay/smtp.py"},
-            "SMTP": {"admin/quickstart/self_test.py", "admin/doctor/host_probe.py"},
-            "SMTP_SSL": {"admin/quickstart/self_test.py"},
+            "SMTP": {"host/setup/self_test.py", "host/checks/host_probe.py"},
+            "SMTP_SSL": {"host/setup/self_test.py"},
         }
         source = Path(sora.__file__).parent
         for file in source.rglob("*.py"):

@@ -12,7 +12,6 @@ from twisted.internet.defer import Deferred, maybeDeferred
 
 from sora.admin.backup.backup_location import check_mail_directory
 from sora.admin.migration.bulk_command import RunProgress
-from sora.admin.quickstart.unit import ACCOUNT
 from sora.admin.terminal import print_note
 from sora.aio import Reactor
 from sora.app.wiring.closers import Closers, close_all
@@ -25,6 +24,7 @@ from sora.config.model import Configuration
 from sora.config.storage import EmbeddedSection
 from sora.core.ids import PermanentId
 from sora.embedded.lock import StateInUse
+from sora.host.setup.unit import ACCOUNT
 from sora.mail.account_report import AccountReport
 from sora.mail.storing.append import DescribedBody
 from sora.migration.bulk_run import THREAD_COUNT, make_bulk_appender

@@ -16,11 +16,11 @@ from typing import Any, Final
 
 import attrs
 
-from sora.admin.quickstart import sender_rewriting, spam_filter
 from sora.config.kinds import ValueOrigin
 from sora.config.location import HOST_FILE
 from sora.config.model import Configuration
 from sora.core.encoding import decode_file_text
+from sora.host.setup import sender_rewriting, spam_filter
 from sora.recovery.errors import BackupFailed
 from sora.storage.disk.root_access import read_file_safely
 

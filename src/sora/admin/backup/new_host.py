@@ -21,11 +21,6 @@ from sora.admin.backup.saved_settings import (
     find_unsafe_settings,
     list_server_folders,
 )
-from sora.admin.quickstart import host, postfix, sender_rewriting, spam_filter, unit
-from sora.admin.quickstart.answers import parse_domain
-from sora.admin.quickstart.configuration import set_embedded_setting
-from sora.admin.quickstart.files import TextFile, find_unused_name, keep_copy
-from sora.admin.quickstart.plan import UNIT_FOLDER
 from sora.admin.quickstart.run import set_up_restored_host
 from sora.admin.terminal import print_text
 from sora.app.wiring.closers import Closers
@@ -33,6 +28,11 @@ from sora.config.load import SecretRequirement, parse_configuration
 from sora.config.location import HOST_FILE
 from sora.config.model import Configuration
 from sora.core.errors import SoraError
+from sora.host.setup import host, postfix, sender_rewriting, spam_filter, unit
+from sora.host.setup.answers import parse_domain
+from sora.host.setup.configuration import set_embedded_setting
+from sora.host.setup.files import TextFile, find_unused_name, keep_copy
+from sora.host.setup.plan import UNIT_FOLDER
 from sora.recovery.errors import BackupFailed
 from sora.storage.disk.object_store import STORE_FOLDERS
 from sora.storage.disk.root_access import FileOwner, find_directory_owner, write_file_safely

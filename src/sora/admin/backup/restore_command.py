@@ -270,7 +270,7 @@ def _extract_files(request: RestoreRequest, folder: Path) -> None:
 
 
 def _restore_host(request: RestoreRequest, *, replace: bool, asks: bool) -> None:
-    from sora.admin.quickstart.host import has_systemd
+    from sora.host.setup.host import has_systemd
 
     if os.geteuid() != 0:
         exit_refused("only root sets up a host; --files shows what the backup has")

@@ -78,7 +78,7 @@ def refuse_shared_account(email: str) -> None:
 
 def warn_of_refused_domains(addresses: Sequence[str]) -> None:
     """Say if the Postfix of this host refuses the mail for new addresses."""
-    from sora.admin.quickstart.postfix_domains import find_refused_domains
+    from sora.host.setup.postfix_domains import find_refused_domains
 
     for domain in find_refused_domains(addresses):
         print_note(f"Postfix does not know {domain}, and refuses its mail: run `sora-admin quickstart {domain}`")

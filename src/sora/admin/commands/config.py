@@ -3,21 +3,23 @@
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import attrs
 import click
 
 from sora.admin.command_group import add_other_name
-from sora.admin.configuration_check import RemarkSeverity, check_configuration
 from sora.admin.invocation import MISUSED, Invocation, exit_refused, pass_invocation
 from sora.admin.terminal import json_option, print_json, print_text
-from sora.app.command_storage import CommandStorage
 from sora.config.load import load_configuration
 from sora.config.model import Configuration
 from sora.config.servers import ServerSection
 from sora.config.setting import NestedTable, list_settings
 from sora.core.errors import ConfigurationInvalid, ObjectStoreUnavailable, SoraError
+from sora.host.configuration_check import RemarkSeverity, check_configuration
+
+if TYPE_CHECKING:
+    from sora.app.command_storage import CommandStorage
 
 
 @click.group()
@@ -71,7 +73,7 @@ def _print_remarks(remarks: list[dict[str, str]], *, as_json: bool) -> None:
             print_text(f"{remark['weight']}: {prefix}{remark['text']}", colour=colour)
 
 
-async def _check_stores(storage: CommandStorage, _: object) -> list[dict[str, str]]:
+async def _check_stores(storage: "CommandStorage", _: object) -> list[dict[str, str]]:
     from sora.core.errors import NothingKept
 
     await storage.store.accounts.list_accounts(limit=1)
@@ -180,7 +182,7 @@ add_other_name(config, "check", "validate")
 add_other_name(config, "show", "dump")
 
 
-async def _find_missing_features(storage: CommandStorage) -> list[str]:
+async def _find_missing_features(storage: "CommandStorage") -> list[str]:
     """Try an object store with two small objects; returns a sentence for each feature that it lacks or varies.
 
     Raises `ObjectStoreUnavailable` unless the store keeps objects unchanged, and tells that one is missing.

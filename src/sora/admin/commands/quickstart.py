@@ -8,7 +8,7 @@ import click
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import make_callback
 from sora.admin.password_input import add_stdin_options
-from sora.admin.quickstart.answers import parse_domain
+from sora.host.setup.answers import parse_domain
 
 
 @click.command()

@@ -1,1 +1,1 @@
-"""Implements `sora-admin doctor`, which tests a mail service from end to end and names the next steps."""
+"""`sora-admin doctor`: runs the checks of `sora.host.checks`, and prints their findings."""

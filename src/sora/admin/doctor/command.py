@@ -7,9 +7,9 @@ import click
 
 from sora.admin.invocation import REFUSED, Invocation, exit_refused, pass_invocation
 from sora.admin.parameters import domain_callback, make_callback
-from sora.admin.quickstart.unit import CONFIG
 from sora.admin.terminal import json_option
 from sora.core.listening import TcpAddress, parse_address
+from sora.host.setup.unit import CONFIG
 
 
 def _parse_dns_server(text: str) -> tuple[str, int]:

@@ -11,16 +11,23 @@ import attrs
 
 from sora import aio
 from sora.admin.command_audit import record_command
-from sora.admin.configuration_check import RemarkSeverity
-from sora.admin.doctor.address_checks import check_addresses
-from sora.admin.doctor.cell_checks import check_cells
-from sora.admin.doctor.dns_checks import check_dns
-from sora.admin.doctor.examined_service import NO_DATABASE, DoctorFinding, ExaminedService, SkippedCheck, make_error
-from sora.admin.doctor.forward_checks import check_forwards
-from sora.admin.doctor.host_probe import HostProbe
-from sora.admin.doctor.journal_checks import check_journal
-from sora.admin.doctor.mail_check import check_mail
-from sora.admin.doctor.service_checks import (
+from sora.admin.invocation import Invocation
+from sora.admin.terminal import print_json, print_text
+from sora.aio import Reactor
+from sora.app.command_storage import CommandStorage
+from sora.app.control.client import find_server_problem
+from sora.app.hostname import find_hostname
+from sora.config.model import Configuration
+from sora.core.errors import NothingKept, SoraError, Temporary
+from sora.host.checks.address_checks import check_addresses
+from sora.host.checks.cell_checks import check_cells
+from sora.host.checks.dns_checks import check_dns
+from sora.host.checks.examined_service import NO_DATABASE, DoctorFinding, ExaminedService, SkippedCheck, make_error
+from sora.host.checks.forward_checks import check_forwards
+from sora.host.checks.host_probe import HostProbe
+from sora.host.checks.journal_checks import check_journal
+from sora.host.checks.mail_check import check_mail
+from sora.host.checks.service_checks import (
     check_attachments,
     check_backups,
     check_certificates,
@@ -35,15 +42,10 @@ from sora.admin.doctor.service_checks import (
     check_storage,
     check_user_directory,
 )
-from sora.admin.invocation import Invocation
-from sora.admin.quickstart.zone import find_public_addresses
-from sora.admin.terminal import print_json, print_text
-from sora.aio import Reactor
-from sora.app.command_storage import CommandStorage
-from sora.app.control.client import find_server_problem
-from sora.app.hostname import find_hostname
-from sora.core.errors import NothingKept, SoraError, Temporary
+from sora.host.configuration_check import RemarkSeverity
+from sora.host.setup.zone import find_public_addresses
 from sora.net.dns_client import DnsClient
+from sora.servers.admin_api.health import Overview, get_health
 
 Check = Callable[[ExaminedService], list[DoctorFinding] | Awaitable[list[DoctorFinding]]]
 CHECKS: Final[dict[str, Check]] = {
@@ -115,6 +117,13 @@ async def run_check(check: Check, service: ExaminedService) -> list[DoctorFindin
         return [make_error(f"this check failed: {error}", "correct the reason, then run `sora-admin doctor` again")]
 
 
+async def read_health(configuration: Configuration, reactor: Reactor, storage: CommandStorage) -> Overview:
+    """Run the operation `get_health` in this process."""
+    from sora.admin.client.local_caller import make_local_caller
+
+    return await make_local_caller(configuration, storage, reactor)(get_health)
+
+
 def _print_findings(name: str, findings: list[DoctorFinding], *, as_json: bool) -> None:
     if as_json:
         for finding in findings:
@@ -166,6 +175,7 @@ async def _examine_service(
         server_problem=find_server_problem(configuration.embedded.state),
         storage=storage,
         storage_problem=storage_problem,
+        read_health=partial(read_health, configuration, reactor),
         query_dns=DnsClient(reactor, dns_server),
         host=HostProbe(),
         run_in_thread=partial(aio.run_in_thread, reactor, reactor.getThreadPool()),

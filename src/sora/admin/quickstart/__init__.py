@@ -1,1 +1,1 @@
-"""Implements `sora-admin quickstart`, which sets up sora and Postfix on a host."""
+"""The dialogue of `sora-admin quickstart`. `sora.host.setup` plans and makes the changes."""

@@ -13,7 +13,16 @@ import click
 
 from sora.admin.invocation import REFUSED, TEMPORARY, Invocation, exit_refused, exit_with_error
 from sora.admin.password_input import hash_or_generate
-from sora.admin.quickstart import (
+from sora.admin.terminal import print_text
+from sora.app.command_storage import CommandStorage
+from sora.app.control.client import find_server_problem
+from sora.config.letsencrypt import DIRECTORY
+from sora.config.load import SecretRequirement, load_configuration
+from sora.config.location import format_config_option
+from sora.config.servers import HTTP_API, USER_API, ServerSection
+from sora.core.errors import ConfigurationInvalid, SoraError
+from sora.core.listening import TcpAddress
+from sora.host.setup import (
     answers,
     certificate,
     configuration,
@@ -24,20 +33,11 @@ from sora.admin.quickstart import (
     unit,
     zone,
 )
-from sora.admin.quickstart.answers import MailSite
-from sora.admin.quickstart.certificate import OperatorCertificate
-from sora.admin.quickstart.first_account import open_account, run_with_password
-from sora.admin.quickstart.plan import QuickstartPlan, make_plan
-from sora.admin.quickstart.self_test import MailTrial, TrialFailed
-from sora.admin.terminal import print_text
-from sora.app.command_storage import CommandStorage
-from sora.app.control.client import find_server_problem
-from sora.config.letsencrypt import DIRECTORY
-from sora.config.load import SecretRequirement, load_configuration
-from sora.config.location import format_config_option
-from sora.config.servers import HTTP_API, USER_API, ServerSection
-from sora.core.errors import ConfigurationInvalid, SoraError
-from sora.core.listening import TcpAddress
+from sora.host.setup.answers import MailSite
+from sora.host.setup.certificate import OperatorCertificate
+from sora.host.setup.first_account import open_account, run_with_password
+from sora.host.setup.plan import QuickstartPlan, make_plan
+from sora.host.setup.self_test import MailTrial, TrialFailed
 
 if TYPE_CHECKING:
     from sora.aio import Reactor

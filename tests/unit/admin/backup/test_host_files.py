@@ -14,13 +14,13 @@ from sora.admin.backup import host_files, new_host, saved_settings
 from sora.admin.backup.backup_location import open_place
 from sora.admin.backup.host_files import ENVIRONMENT_FILE, VARIABLES_FOLDER, HostFiles, collect_host_files
 from sora.admin.backup.new_host import list_new_host_faults, plan_new_host
-from sora.admin.quickstart import host, postfix, sender_rewriting, spam_filter, unit
 from sora.config.load import load_configuration, parse_configuration
 from sora.config.location import HOST_FILE
 from sora.config.model import Configuration
 from sora.config.secret import Secret, decode_key
 from sora.config.servers import ServerSection
 from sora.config.setting import NestedTable, list_settings
+from sora.host.setup import host, postfix, sender_rewriting, spam_filter, unit
 from sora.recovery.backup.repository import BackupRepository
 from sora.recovery.errors import BackupFailed
 from sora.storage.disk.root_access import FileOwner

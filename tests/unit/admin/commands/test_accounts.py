@@ -3,9 +3,9 @@
 import codecs
 import json
 
-from sora.admin.quickstart import host
-from sora.admin.quickstart.postfix_domains import OWN_TRANSPORT
 from sora.core.quota import QuotaLimits
+from sora.host.setup import host
+from sora.host.setup.postfix_domains import OWN_TRANSPORT
 from sora.protocols.sasl.passwords import hash_password, verify_password
 from tests.memory.store import MemoryStore
 from tests.unit.admin.test_cli import USER, CliTestCase

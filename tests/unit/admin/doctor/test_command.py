@@ -7,8 +7,8 @@ from typing import Any
 from twisted.internet.defer import succeed
 
 from sora.admin.doctor import command, examination
-from sora.admin.doctor.examined_service import DoctorFinding, ExaminedService, make_error, make_warning
 from sora.core.errors import Temporary
+from sora.host.checks.examined_service import DoctorFinding, ExaminedService, make_error, make_warning
 from tests.unit.admin.test_cli import CliTestCase
 
 ALL_CHECKS = examination.CHECKS

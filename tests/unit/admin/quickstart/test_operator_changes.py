@@ -2,11 +2,11 @@
 
 import attrs
 
-from sora.admin.quickstart import certificate, configuration, plan, postfix, unit
-from sora.admin.quickstart.certificate import OperatorCertificate
-from sora.admin.quickstart.configuration import ServiceParts
-from sora.admin.quickstart.files import keep_copy
 from sora.core.errors import ConfigurationInvalid
+from sora.host.setup import certificate, configuration, plan, postfix, unit
+from sora.host.setup.certificate import OperatorCertificate
+from sora.host.setup.configuration import ServiceParts
+from sora.host.setup.files import keep_copy
 from tests.unit.admin.quickstart.test_package_host import PackageHostCase
 from tests.unit.admin.quickstart.test_quickstart import SMTP, SOCKETS, STOCK, make_postfix_settings
 

@@ -13,9 +13,11 @@ from unittest import mock
 
 import attrs
 
-from sora.admin.quickstart import configuration, host, plan, postgresql, run, spam_filter, unit
-from sora.admin.quickstart.plan import QuickstartPlan
+from sora.admin.quickstart import run
+from sora.admin.quickstart import unit as unit_program
 from sora.core.errors import ConfigurationInvalid
+from sora.host.setup import configuration, host, plan, postgresql, spam_filter, unit
+from sora.host.setup.plan import QuickstartPlan
 from tests.unit.admin.quickstart.test_quickstart import SITE, SOCKETS, QuickstartHostCase
 from tests.unit.admin.test_cli import CliTestCase
 
@@ -216,7 +218,7 @@ class RestartTests(PackageHostCase):
 class UnitWritingTests(CliTestCase):
     def test_build_of_the_debian_package_writes_all_systemd_units(self) -> None:
         self.patch(sys, "argv", ["unit", "--package", str(self.folder / "units")])
-        runpy.run_path(unit.__file__, run_name="__main__")
+        runpy.run_path(unit_program.__file__, run_name="__main__")
         written = {path.name: path.read_text() for path in (self.folder / "units").iterdir()}
         self.assertEqual(written, unit.make_package_units())
 

@@ -9,25 +9,7 @@ from typing import Any
 
 import attrs
 
-from sora.admin.quickstart import (
-    answers,
-    certificate,
-    configuration,
-    first_account,
-    host,
-    plan,
-    postfix,
-    postgresql,
-    run,
-    sender_rewriting,
-    spam_filter,
-    unit,
-    zone,
-)
-from sora.admin.quickstart.answers import MailSite
-from sora.admin.quickstart.configuration import ServiceParts
-from sora.admin.quickstart.files import TextFile, find_obstacle, is_missing
-from sora.admin.quickstart.postfix import PostfixChange, PostfixSettings
+from sora.admin.quickstart import run
 from sora.app.wiring.autoconfig import make_offer
 from sora.auth.new_password import PasswordHasher
 from sora.config import location
@@ -36,6 +18,24 @@ from sora.config.load import SecretRequirement, parse_configuration
 from sora.config.model import Configuration
 from sora.core.errors import ConfigurationInvalid
 from sora.embedded.binaries import PostgresBinaries
+from sora.host.setup import (
+    answers,
+    certificate,
+    configuration,
+    first_account,
+    host,
+    plan,
+    postfix,
+    postgresql,
+    sender_rewriting,
+    spam_filter,
+    unit,
+    zone,
+)
+from sora.host.setup.answers import MailSite
+from sora.host.setup.configuration import ServiceParts
+from sora.host.setup.files import TextFile, find_obstacle, is_missing
+from sora.host.setup.postfix import PostfixChange, PostfixSettings
 from sora.net.tls import ensure_self_signed
 from tests.unit.admin.test_cli import CliTestCase
 

@@ -4,7 +4,7 @@ import os
 
 import attrs
 
-from sora.admin.quickstart import host, plan, postfix, sender_rewriting, spam_filter, unit
+from sora.host.setup import host, plan, postfix, sender_rewriting, spam_filter, unit
 from sora.storage.disk.root_access import FileOwner
 from tests.unit.admin.quickstart.test_package_host import PackageHostCase
 from tests.unit.admin.quickstart.test_quickstart import STOCK, make_postfix_settings

@@ -6,11 +6,11 @@ from typing import Any
 from twisted.internet.task import Clock
 from twisted.trial import unittest
 
-from sora.admin.configuration_check import check_configuration
 from sora.app.shared_state.nodes import ClusterNodes, make_cluster_settings
 from sora.config.load import parse_configuration
 from sora.config.model import Configuration
 from sora.core.errors import ConfigurationInvalid
+from sora.host.configuration_check import check_configuration
 
 KEY = bytes(range(32))
 TEXT = f"""

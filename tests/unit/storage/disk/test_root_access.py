@@ -10,7 +10,6 @@ from twisted.internet import reactor
 from twisted.trial import unittest
 
 from sora.admin.backup.backup_location import open_place
-from sora.admin.quickstart import host
 from sora.app.control import client
 from sora.config.load import parse_configuration
 from sora.core.errors import ConfigurationInvalid, ObjectStoreUnavailable
@@ -18,6 +17,7 @@ from sora.core.process_requests import BACKENDS_LIST
 from sora.embedded import home as homes
 from sora.embedded import major_upgrade, startup, status
 from sora.embedded.lock import open_lock_file
+from sora.host.setup import host
 from sora.storage.disk.file_writing import make_folders
 from sora.storage.disk.object_store import DirectoryObjectStore, find_store_owner
 from sora.storage.disk.root_access import (

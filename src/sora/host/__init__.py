@@ -1,0 +1,1 @@
+"""Sets up a mail host and checks it. The commands `quickstart`, `doctor` and `config check` lead through that."""

@@ -1,0 +1,1 @@
+"""Tests a mail service from end to end, and names the next step for each finding."""

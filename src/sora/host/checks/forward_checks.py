@@ -1,0 +1,80 @@
+"""Finds lists that reach nobody, forwards with targets that get no mail, and what keeps forwards from leaving."""
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final
+
+from sora.app.wiring.forwards import make_forward_rules
+from sora.app.wiring.storage import OpenStorage
+from sora.core.errors import Temporary
+from sora.host.checks.examined_service import NO_DATABASE, DoctorFinding, ExaminedService, make_error, make_warning
+from sora.host.setup.self_test import LOCAL_ADDRESS
+from sora.host.setup.sender_rewriting import FORWARD_PORT, RELAY_ADDRESS, RELAY_PORT
+from sora.mail.delivery.forward_review import ForwardReviewer
+
+if TYPE_CHECKING:
+    from sora.storage.interfaces.accounts import AccountStore
+
+NAMED_TARGETS_MAX: Final = 5
+
+
+async def check_forwards(service: ExaminedService) -> list[DoctorFinding]:
+    """Check the way out of this host, and the targets."""
+    return [*await service.run_in_thread(lambda: list(_check_way_out(service))), *await _check_targets(service)]
+
+
+def _check_way_out(service: ExaminedService) -> Iterator[DoctorFinding]:
+    """Check Postfix's port for sora's mail and postsrsd, as far as quickstart has set them up."""
+    probe, relay = service.host, service.configuration.relay.smtp_host
+    if not probe.has_postfix():
+        return
+    again = "run `sora-admin quickstart DOMAIN` again"
+    if relay == RELAY_ADDRESS and (problem := probe.find_connection_problem(LOCAL_ADDRESS, RELAY_PORT)):
+        text = (
+            f"Postfix does not answer on port {RELAY_PORT}, so no forward and no mail of the webmail leaves: {problem}"
+        )
+        yield make_error(text, f"start Postfix; if it runs, {again}")
+    if not service.rewrites_senders():
+        return
+    if problem := probe.find_connection_problem(LOCAL_ADDRESS, FORWARD_PORT):
+        start = "systemctl restart postsrsd" if probe.has_systemd() else "service postsrsd restart"
+        yield make_error(f"postsrsd does not answer, so forwarded mail does not leave: {problem}", f"run `{start}`")
+    if relay in (f"{LOCAL_ADDRESS}:25", "localhost:25"):
+        text = "forwarded mail bypasses postsrsd on port 25, so it may fail SPF"
+        yield make_warning(text, f'set relay.smtp_host = "{RELAY_ADDRESS}", and {again}')
+    if probe.is_rewriting_secret_hidden():
+        yield make_warning("backups cannot read postsrsd's secret, which a restored host needs for bounces", again)
+
+
+async def _check_targets(service: ExaminedService) -> list[DoctorFinding]:
+    """Check whether the targets of this database's forwards can get mail."""
+    storage = service.storage
+    if storage is None:
+        return [NO_DATABASE]
+    accounts = storage.store.accounts
+
+    async def list_stores(domain: str) -> "list[AccountStore]":
+        if not isinstance(storage, OpenStorage) or storage.cells is None or storage.store.cell is None:
+            return [accounts]
+        own, names = storage.store.cell.name, await storage.cells.router.list_domain_cells(domain)
+        if not {own, *(pool.name for pool in service.configuration.pool if pool.database)}.issuperset(names):
+            raise Temporary("this host does not know the other cell's database")
+        return [accounts if name == own else (await storage.cells.reach_store(name)).accounts for name in names]
+
+    reviewer = ForwardReviewer(accounts, make_forward_rules(service.configuration), list_stores)
+    findings, after = [], ""
+    while page := await accounts.list_forwards(after=after):
+        for address, forward in page:
+            review = await reviewer.review_forward(forward)
+            if review.reaches_nobody:
+                add, delete = (
+                    service.format_command(f"forwards {words}")
+                    for words in (f"add {address} MEMBER", f"delete {address}")
+                )
+                text = f"the list {address} reaches nobody, so its mail is refused"
+                findings.append(make_error(text, f"run {add}, or {delete}"))
+            elif review.missing:
+                text = f"{address} has targets that get no mail: {', '.join(review.missing[:NAMED_TARGETS_MAX])}"
+                step = f"{service.format_command(f'forwards remove {address} TARGET')} removes one"
+                findings.append(make_warning(text, step))
+        after = page[-1][0]
+    return findings

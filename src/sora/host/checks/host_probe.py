@@ -1,0 +1,210 @@
+"""Examines this host: ports, certificates, disk space, clock and Postfix's queue. All functions may block."""
+
+import ctypes
+import json
+import shutil
+import socket
+import ssl
+import urllib.error
+import urllib.request
+from collections.abc import Iterator
+from contextlib import closing
+from datetime import datetime
+from email.message import Message
+from pathlib import Path
+from typing import Any, Final
+
+import attrs
+from cryptography import x509
+
+from sora.host.setup import host, sender_rewriting
+from sora.host.setup.certificate import is_self_made, is_valid_for
+from sora.host.setup.self_test import LOCAL_ADDRESS, MailTrial
+from sora.net.key_pair import TlsKeyPair
+
+CONNECTION_TIMEOUT: Final = 5.0
+"""Seconds for a connection and a TLS handshake."""
+POLICY_SIZE_MAX: Final = 65_536
+"""Octets of an MTA-STS policy that are read (RFC 8461 3.3)."""
+_CLOCK_UNSYNCHRONIZED: Final = 5
+"""What adjtimex(2) returns for a clock that nothing corrects (TIME_ERROR)."""
+_CONTAINER_FILE: Final = Path("/run/systemd/container")
+"""This file exists in containers that systemd has started in (systemd's container interface)."""
+_CLOCK_STATE_SIZE: Final = 512
+"""Octets, more than the structure of adjtimex(2) has on any system."""
+
+
+@attrs.frozen(kw_only=True)
+class ServedCertificate:
+    """The certificate that clients get on a port."""
+
+    names: str
+    """The host names in it."""
+    is_for_host: bool
+    ends_at: datetime
+    is_self_made: bool
+    distrust: str = ""
+    """Why clients do not trust it, as OpenSSL says; empty if they do."""
+
+
+@attrs.frozen(kw_only=True)
+class DiskSpace:
+    """The space of a file system, in octets."""
+
+    device: int
+    free: int
+    total: int
+
+
+@attrs.frozen(kw_only=True)
+class WaitingMail:
+    """A message in Postfix's queue."""
+
+    arrived_at: float
+    """Seconds since 1970."""
+    reason: str
+    """Why it was not delivered yet."""
+
+
+class HostProbe:
+    """Examines this host. Tests replace it."""
+
+    def find_connection_problem(self, address: str, port: int) -> str | None:
+        """Return why nothing answers on a port; None if something does."""
+        try:
+            socket.create_connection((address, port), CONNECTION_TIMEOUT).close()
+        except OSError as error:
+            return error.strerror or str(error)
+        return None
+
+    def resolve_host(self, name: str) -> set[str]:
+        """Return the addresses of a host; none if it is unknown."""
+        try:
+            return {str(found[4][0]) for found in socket.getaddrinfo(name, None)}
+        except (OSError, ValueError):
+            return set()
+
+    def read_certificate(self, address: str, port: int, hostname: str) -> ServedCertificate | None:
+        """Return the certificate of a server that begins with TLS; None if there is no TLS."""
+        context = ssl.create_default_context()
+        context.check_hostname = False
+        distrust = ""
+        try:
+            with _connect(context, address, port, hostname):
+                pass
+        except ssl.SSLCertVerificationError as error:
+            distrust = error.verify_message
+        except OSError:
+            return None
+        context.verify_mode = ssl.CERT_NONE
+        try:
+            with _connect(context, address, port, hostname) as connection:
+                certificate = x509.load_der_x509_certificate(connection.getpeercert(binary_form=True) or b"")
+        except (OSError, ValueError):
+            return None
+        pair = TlsKeyPair((certificate,), None, is_chain_ordered=True)
+        return ServedCertificate(
+            names=", ".join(sorted(pair.hostnames)) or "no host",
+            is_for_host=is_valid_for(pair, hostname),
+            ends_at=certificate.not_valid_after_utc,
+            is_self_made=is_self_made(pair),
+            distrust=distrust,
+        )
+
+    def measure_space(self, path: Path) -> DiskSpace | None:
+        """Return the space of the file system that has a path; None if the path does not exist."""
+        try:
+            usage = shutil.disk_usage(path)
+            return DiskSpace(device=path.stat().st_dev, free=usage.free, total=usage.total)
+        except OSError:
+            return None
+
+    def is_clock_synchronized(self) -> bool:
+        """Tell whether a time server corrects the clock; true if the system does not say."""
+        state = ctypes.create_string_buffer(_CLOCK_STATE_SIZE)
+        return int(ctypes.CDLL(None).adjtimex(state)) != _CLOCK_UNSYNCHRONIZED
+
+    def is_container(self) -> bool:
+        """Tell whether this host is a container, which has the clock of another machine."""
+        return _CONTAINER_FILE.exists()
+
+    def has_postfix(self) -> bool:
+        """Tell whether Postfix is installed."""
+        return host.has_program("postconf")
+
+    def has_systemd(self) -> bool:
+        """Tell whether systemd runs services on this host."""
+        return host.has_systemd()
+
+    def read_postfix_list(self, name: str) -> list[str]:
+        """Return the items of a setting of Postfix. Raises `HostCommandFailed`."""
+        return host.read_postfix_list(name)
+
+    def is_rewriting_secret_hidden(self) -> bool:
+        """Tell whether postsrsd has a secret that backups cannot read."""
+        return sender_rewriting.is_secret_hidden()
+
+    def sends_by_ip_version(self, version: int) -> bool:
+        """Tell whether Postfix may send by IPv4 or IPv6; true without Postfix. Raises `HostCommandFailed`."""
+        return not self.has_postfix() or not {"all", f"ipv{version}"}.isdisjoint(
+            self.read_postfix_list("inet_protocols")
+        )
+
+    def has_unit_failed(self, unit: str) -> bool:
+        """Tell whether the last run of a systemd unit has failed."""
+        try:
+            return self.has_systemd() and host.run_program("systemctl", "is-failed", unit).strip() == "failed"
+        except host.HostCommandFailed:
+            return False
+
+    def read_queue(self) -> list[WaitingMail]:
+        """Return the messages in Postfix's queue. Raises `HostCommandFailed`."""
+        return list(_parse_queue(host.run_program("postqueue", "-j")))
+
+    def read_transport_policy(self, domain: str) -> str | None:
+        """Return the MTA-STS policy of a domain (RFC 8461 3.2); None if it cannot be had."""
+        opener = urllib.request.build_opener(_NoRedirects)
+        try:
+            with closing(
+                opener.open(f"https://mta-sts.{domain}/.well-known/mta-sts.txt", timeout=CONNECTION_TIMEOUT)
+            ) as answer:
+                return str(answer.read(POLICY_SIZE_MAX).decode("utf-8", "replace"))
+        except (OSError, ValueError):
+            return None
+
+    def try_incoming(self, trial: MailTrial) -> Message:
+        """Deliver a message through Postfix and read it. Raises `TrialFailed`."""
+        return trial.try_incoming()
+
+    def try_submission(self, trial: MailTrial) -> Message:
+        """Send a message as a mail program does, and read it. Raises `TrialFailed`."""
+        return trial.try_submission()
+
+
+class _NoRedirects(urllib.request.HTTPRedirectHandler):
+    """Treats redirects as errors, as RFC 8461 3.3 demands."""
+
+    def redirect_request(self, *_: Any) -> None:
+        return None
+
+
+def _connect(context: ssl.SSLContext, address: str, port: int, hostname: str) -> ssl.SSLSocket:
+    connection = socket.create_connection((address, port), CONNECTION_TIMEOUT)
+    try:
+        return context.wrap_socket(connection, server_hostname=hostname)
+    except (OSError, ValueError):
+        connection.close()
+        raise
+
+
+def _parse_queue(listing: str) -> Iterator[WaitingMail]:
+    """Yield the messages in the output of `postqueue -j`, which has one object a line."""
+    for line in listing.splitlines():
+        message = json.loads(line)
+        reasons = [str(recipient.get("delay_reason", "")) for recipient in message["recipients"]]
+        yield WaitingMail(arrived_at=float(message["arrival_time"]), reason=next(filter(None, reasons), ""))
+
+
+def find_local_address(listening: str) -> str:
+    """Return an address at which this host reaches a server that listens on the given one."""
+    return {"": LOCAL_ADDRESS, "0.0.0.0": LOCAL_ADDRESS, "::": "::1"}.get(listening, listening)  # noqa: S104

@@ -1,0 +1,345 @@
+"""Checks the server, its storage, its backups, its outgoing mail and its host."""
+
+import re
+from collections import Counter
+from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Final
+
+import attrs
+
+from sora.config.location import HOST_FILE
+from sora.config.servers import AUTOCONFIG
+from sora.core.listening import TcpAddress
+from sora.host.checks.examined_service import (
+    NO_DATABASE,
+    DoctorFinding,
+    ExaminedService,
+    make_error,
+    make_warning,
+    skip_check,
+)
+from sora.host.checks.host_probe import ServedCertificate, find_local_address
+from sora.host.configuration_check import EXPIRY_WARNING, RemarkSeverity, check_configuration
+from sora.host.setup.host import HostCommandFailed
+from sora.host.setup.spam_filter import MILTER, MILTER_PORT
+from sora.host.setup.unit import BACKUP_SERVICE
+from sora.recovery.backup.loss_estimate import estimate_loss, make_backup_setup
+from sora.servers.admin_api.health import GIBIBYTE, SPACE_LOW, Status
+
+SMTP_PORT: Final = 25
+SUBMISSION_PORT: Final = 465
+POSTFIX_QUEUE: Final = Path("/var/spool/postfix")
+WAITING_TIME_MAX: Final = 3600.0
+"""Seconds that outgoing mail may wait without a finding."""
+SPACE_OUT: Final = (0.03, 2 * GIBIBYTE)
+"""Space is nearly used up if less than this part and less than this number of octets are free."""
+_STORAGE_COMPONENTS: Final = ("database", "objects", "uploads", "jobs")
+"""Components of the API's overview; other checks here look closer at the rest."""
+_QUEUE_STEPS: Final = (
+    (r"sora/|private/lmtp", "start sora (`systemctl start sora`), then run `postqueue -f`"),
+    (
+        r":25: (Connection timed out|Connection refused|Network is unreachable|No route)",
+        "ask your provider to open port 25 for outgoing mail, or let another server send it: `relayhost` in "
+        "/etc/postfix/main.cf",
+    ),
+    (r"Host or domain name not found", "correct the DNS servers in /etc/resolv.conf, then run `postqueue -f`"),
+)
+"""Next steps by what the reason in Postfix's queue contains."""
+
+
+def check_settings(service: ExaminedService) -> list[DoctorFinding]:
+    """Check the configuration file as `config check` does."""
+    step = f"correct it in {service.config or HOST_FILE}, then run `systemctl reload sora`"
+    return [
+        DoctorFinding(remark.weight, f"{remark.where}: {remark.text}", step)
+        # While the server runs, `check_certificates` checks those that clients get.
+        for remark in check_configuration(service.configuration, certificates=service.server_problem is not None)
+        if remark.weight is not RemarkSeverity.INFO
+    ]
+
+
+def check_server(service: ExaminedService) -> list[DoctorFinding]:
+    """Check whether the server serves."""
+    if service.server_problem is None:
+        return []
+    if not service.host.has_systemd():
+        return [make_error(service.server_problem, "start the server; its log has the reason if it ends again")]
+    step = "run `systemctl restart sora`; if it ends again, `journalctl --unit sora` has the reason"
+    if service.config is None:
+        step = f"there is no {HOST_FILE}: `sora-admin quickstart DOMAIN` sets this host up, or use --config"
+    return [make_error(service.server_problem, step)]
+
+
+async def check_storage(service: ExaminedService) -> list[DoctorFinding]:
+    """Check the database, the object store, the uploads and the other jobs as the dashboard does."""
+    step = f"{service.format_command('config check --connect')} shows what to correct"
+    if service.storage is None:
+        return [make_error(service.storage_problem, step)] if service.storage_problem else [NO_DATABASE]
+    overview = await service.read_health(service.storage)
+    return [
+        (make_warning if part.status is Status.DEGRADED else make_error)(f"{part.name}: {part.detail}", step)
+        for part in overview.parts
+        if part.status is not Status.HEALTHY and part.name in _STORAGE_COMPONENTS
+    ]
+
+
+def check_attachments(service: ExaminedService) -> list[DoctorFinding]:
+    """Check whether this host can start the confined process that reads attachments."""
+    from sora.extraction.launcher import PROBE, ExtractionUnavailable, extract_document
+
+    settings = service.configuration.attachments
+    if not settings.enabled:
+        return skip_check("`attachments.enabled` is off")
+    try:
+        for data in PROBE:
+            extract_document(data, settings.max_time, settings.max_memory, settings.max_text)
+    except ExtractionUnavailable as error:
+        return [make_warning(str(error), "install libseccomp2, or set `attachments.enabled = false`")]
+    return []
+
+
+async def check_replication(service: ExaminedService) -> list[DoctorFinding]:
+    """Check the database's standbys, and the settings with which a fail-over can lose mail."""
+    if service.storage is not None:
+        state = await service.storage.store.replication.read_state()
+    elif service.configuration.database is not None and service.storage_problem:
+        from sora.app.wiring.database import make_database_settings
+        from sora.storage.postgres.maintenance.replication import PostgresReplication
+
+        settings = make_database_settings(service.configuration.database)
+        state = await PostgresReplication(None, settings, service.clock).read_state()
+    else:
+        return [NO_DATABASE]
+    if not state.is_replicated:
+        return [NO_DATABASE] if service.storage is None else skip_check("the database has no standby")
+    findings = [
+        (make_error if problem.stops_mail else make_warning)(problem.text, problem.next_step)
+        for problem in state.find_problems()
+    ]
+    if service.storage is None:
+        findings.append(make_error(service.storage_problem, "correct this, then run `sora-admin doctor` again"))
+    return [DoctorFinding(RemarkSeverity.INFO, state.describe(), ""), *findings]
+
+
+def check_ports(service: ExaminedService) -> list[DoctorFinding]:
+    """Check whether the servers and Postfix answer."""
+    findings = []
+    if service.server_problem is None:
+        for server in service.configuration.list_started_servers():
+            address = server.listen_address
+            if not isinstance(address, TcpAddress):
+                continue
+            problem = service.host.find_connection_problem(find_local_address(address.host), address.port)
+            if problem is not None:
+                text = f"[servers.{server.name}] does not answer at {server.addr}: {problem}"
+                findings.append(make_error(text, "run `systemctl restart sora`, which adds new servers"))
+    if not service.host.has_postfix():
+        return findings
+    start = "systemctl restart postfix" if service.host.has_systemd() else "postfix start"
+    for port, text, step in (
+        (SMTP_PORT, "no mail comes in", f"run `{start}`"),
+        (SUBMISSION_PORT, "users cannot send", "`sora-admin quickstart DOMAIN` adds the service `submissions`"),
+    ):
+        problem = service.host.find_connection_problem(find_local_address(""), port)
+        if problem is not None:
+            findings.append(make_error(f"Postfix does not answer on port {port}, so {text}: {problem}", step))
+            break
+    return [*findings, *_check_milters(service)]
+
+
+def _check_milters(service: ExaminedService) -> Iterator[DoctorFinding]:
+    """Check whether Rspamd answers if Postfix uses it, and whether sora checks what users hand to Postfix."""
+    has_spam_filter = MILTER in service.host.read_postfix_list("smtpd_milters")
+    if has_spam_filter and (problem := service.host.find_connection_problem(find_local_address(""), MILTER_PORT)):
+        start = "systemctl restart rspamd" if service.host.has_systemd() else "service rspamd restart"
+        yield make_error(f"Rspamd does not answer, so mail is neither filtered nor signed: {problem}", f"run `{start}`")
+    list_servers = service.configuration.list_started_servers
+    if list_servers("dovecot_auth") and not list_servers("milter"):
+        text = "there is no [servers.milter], so users can send as anybody, and without a limit"
+        yield make_warning(text, "run `sora-admin quickstart DOMAIN` again, or add the milter to Postfix yourself")
+
+
+# ------------------------------------------------------------ certificates
+
+
+def check_certificates(service: ExaminedService) -> list[DoctorFinding]:
+    """Check the certificates that clients get: names, expiry, trust."""
+    ports: dict[ServedCertificate, list[int]] = {}
+    for address, port in _list_tls_ports(service):
+        certificate = service.host.read_certificate(address, port, service.hostname)
+        if certificate is not None:
+            ports.setdefault(certificate, []).append(port)
+    findings = []
+    for certificate, served in ports.items():
+        finding = _check_certificate(service, certificate, f"on port {', '.join(map(str, served))}")
+        if finding is not None and served == [SUBMISSION_PORT] and len(ports) > 1:
+            # Postfix's processes read the file when they start.
+            step = "run `postfix reload`; if that does not help, `sora-admin quickstart DOMAIN` tells Postfix the file"
+            finding = attrs.evolve(finding, next_step=step)
+        if finding is not None:
+            findings.append(finding)
+    return [*findings, *_check_autoconfig_certificates(service)]
+
+
+def _check_autoconfig_certificates(service: ExaminedService) -> Iterator[DoctorFinding]:
+    """Check that the hosts at which mail programs look for their settings have a certificate."""
+    ordered = service.configuration.active_letsencrypt
+    for server in service.configuration.list_reachable_servers(AUTOCONFIG):
+        if ordered is None or not server.tls or not isinstance(server.listen_address, TcpAddress):
+            continue
+        address, port = find_local_address(server.listen_address.host), server.listen_address.port
+        for name in ordered.autoconfig_names:
+            certificate = service.host.read_certificate(address, port, name)
+            if certificate is not None and not certificate.is_for_host:
+                text = f"there is no certificate for {name} yet, where mail programs look for their settings"
+                yield make_warning(text, f"{service.format_command('tls list')} shows why")
+
+
+def _list_tls_ports(service: ExaminedService) -> Iterator[tuple[str, int]]:
+    """Yield the address and port of each server that other hosts reach, and that begins with TLS."""
+    configuration = service.configuration
+    for type in dict.fromkeys(server.type for server in configuration.list_started_servers()):
+        for server in configuration.list_reachable_servers(type):
+            if server.tls and isinstance(server.listen_address, TcpAddress):
+                yield find_local_address(server.listen_address.host), server.listen_address.port
+    if service.host.has_postfix():
+        yield find_local_address(""), SUBMISSION_PORT
+
+
+def _check_certificate(service: ExaminedService, certificate: ServedCertificate, where: str) -> DoctorFinding | None:
+    time_left = certificate.ends_at - datetime.fromtimestamp(service.clock.seconds(), UTC)
+    step = "install a new one: `certbot renew` if it is certbot's"
+    if service.configuration.active_letsencrypt is not None:
+        step = f"{service.format_command('tls list')} shows why there is no new one"
+    if time_left < timedelta(0):
+        return make_error(f"the certificate {where} expired on {certificate.ends_at:%Y-%m-%d}", step)
+    if not certificate.is_for_host:
+        text = f"the certificate {where} is for {certificate.names}, not for {service.hostname}"
+        return make_error(text, f"get one for {service.hostname}, or correct [process] hostname")
+    if certificate.is_self_made:
+        if service.configuration.active_letsencrypt is None:
+            step = 'order one: `provider = "letsencrypt"` in [tls] of the configuration'
+        return make_error(f"the certificate {where} is self-signed, so mail programs warn of it", step)
+    if certificate.distrust:
+        text = f"clients do not trust the certificate {where}: {certificate.distrust}"
+        step = "name a file that also has the certificates of its issuers (certbot: fullchain.pem)"
+        if service.configuration.active_letsencrypt is not None:
+            step = "choose an authority that clients trust: `directory_url` in [tls.letsencrypt]"
+        return make_error(text, step)
+    if time_left < EXPIRY_WARNING:
+        return make_warning(f"the certificate {where} expires on {certificate.ends_at:%Y-%m-%d}", step)
+    return None
+
+
+# ------------------------------------------------------------ host
+
+
+def check_disk(service: ExaminedService) -> list[DoctorFinding]:
+    """Check the space for the database, for bodies and for Postfix's queue."""
+    configuration = service.configuration
+    paths = [configuration.embedded.state, configuration.storage.objects, POSTFIX_QUEUE]
+    findings_by_device = {}
+    for path in paths:
+        space = service.host.measure_space(path) if path is not None else None
+        if space is None or space.device in findings_by_device:
+            continue
+        for limit, make in ((SPACE_OUT, make_error), (SPACE_LOW, make_warning)):
+            if space.free < min(limit[0] * space.total, limit[1]):
+                text = f"only {space.free / GIBIBYTE:.1f} of {space.total / GIBIBYTE:.0f} GiB are free at {path}"
+                step = f"add space, or delete what `du -xh --max-depth=3 {path} | sort -h` shows"
+                findings_by_device[space.device] = make(text, step)
+                break
+    return list(findings_by_device.values())
+
+
+def check_clock(service: ExaminedService) -> list[DoctorFinding]:
+    """Check whether a time server corrects the clock."""
+    if service.host.is_clock_synchronized():
+        return []
+    text = "no time server corrects the clock; a wrong one breaks certificates, signatures and sign-ins"
+    step = "run `apt-get install systemd-timesyncd` and `timedatectl set-ntp true`"
+    container_hint = " on the machine that runs this container" if service.host.is_container() else ""
+    return [make_warning(text, f"{step}{container_hint}")]
+
+
+async def check_user_directory(service: ExaminedService) -> list[DoctorFinding]:
+    """Check that the last sync with the user directory was complete."""
+    if service.configuration.directory is None:
+        return skip_check("there is no user directory")
+    if service.storage is None or service.storage.user_directory is None:
+        return [NO_DATABASE]
+    last = await service.storage.user_directory.links.read_outcome()
+    if last is None:
+        return [make_warning("no sync has ended yet", f"run {service.format_command('directory sync')}")]
+    outcome, age = last
+    step = f"{service.format_command('directory sync --dry-run')} has the details"
+    if outcome.held:
+        step += f"; if the losses are right, run {service.format_command('directory sync --force')}"
+    # Then people who have left keep their access.
+    make_finding = make_error if outcome.failure or outcome.held else make_warning
+    troubles = outcome.list_troubles(age, service.configuration.directory.sync_interval)
+    return [make_finding("; ".join(troubles), step)] if troubles else []
+
+
+async def check_backups(service: ExaminedService) -> list[DoctorFinding]:
+    """Check the nightly run, and say what would be lost with this host."""
+    findings = []
+    if await service.run_in_thread(service.host.has_unit_failed, BACKUP_SERVICE):
+        step = f"`journalctl --unit {BACKUP_SERVICE}` has the reason"
+        findings.append(make_error("the last nightly backup has failed", step))
+    if service.storage is None:
+        return findings or [NO_DATABASE]
+    setup = make_backup_setup(service.configuration, service.clock)
+    now = datetime.fromtimestamp(service.clock.seconds(), UTC)
+    estimate = await estimate_loss(service.storage.store, setup, now, service.format_command)
+    severity = RemarkSeverity.INFO if estimate.next_step is None else RemarkSeverity.WARNING
+    return [*findings, DoctorFinding(severity, estimate.sentence.removeprefix("warning: "), estimate.next_step or "")]
+
+
+# ------------------------------------------------------------ outgoing mail
+
+
+async def check_relay(service: ExaminedService) -> list[DoctorFinding]:
+    """Check whether forwards and replies leave."""
+    if not service.configuration.relay.type:
+        file = service.config or HOST_FILE
+        step = f'add to {file}: [relay] with type = "smtp", smtp_host = "127.0.0.1:25", smtp_tls = false'
+        return [make_warning("there is no relay: forwards and out-of-office replies are not sent", step)]
+    if service.storage is None:
+        return [NO_DATABASE]
+    findings = []
+    now = service.clock.seconds()
+    for destination in await service.storage.store.outbox.list_destinations():
+        if destination.failing_since is None:
+            break
+        if not destination.name:
+            step = f"start the server that [relay] names, then run {service.format_command('relay retry --all')}"
+            return [make_error(f"the relay accepts no mail: {destination.error}", step)]
+        waited = now - destination.failing_since.timestamp()
+        if waited > WAITING_TIME_MAX:
+            text = f"mail to {destination.name} has failed for {waited / 3600:.0f} hours: {destination.error}"
+            findings.append(
+                make_warning(text, f"{service.format_command('relay destinations')} shows when it is retried")
+            )
+    return findings
+
+
+def check_queue(service: ExaminedService) -> list[DoctorFinding]:
+    """Check whether mail waits too long in Postfix's queue."""
+    if not service.host.has_postfix():
+        return skip_check("this host has no Postfix")
+    try:
+        queue = service.host.read_queue()
+    except HostCommandFailed:
+        # `check_ports` reports this as an error.
+        return skip_check("Postfix does not run")
+    now = service.clock.seconds()
+    late = [mail for mail in queue if now - mail.arrived_at > WAITING_TIME_MAX]
+    if not late:
+        return []
+    reason, _ = Counter(mail.reason for mail in late).most_common(1)[0]
+    steps = (step for pattern, step in _QUEUE_STEPS if re.search(pattern, reason))
+    text = f"mail has waited in Postfix's queue for more than an hour ({len(late)}), mostly because: {reason}"
+    return [make_warning(text, next(steps, "`postqueue -p` lists them; `postqueue -f` tries them again"))]

@@ -1,0 +1,142 @@
+"""Installs the certificate that sora and Postfix share: the operator's, or a self-signed one."""
+
+import os
+import re
+import shutil
+from pathlib import Path
+from typing import Final
+
+import attrs
+from cryptography import x509
+
+from sora.core.errors import ConfigurationInvalid
+from sora.host.setup.configuration import CERTIFICATE_FILE, KEY_FILE, TLS_FOLDER
+from sora.host.setup.files import TextFile, keep_copy
+from sora.host.setup.unit import ACCOUNT
+from sora.net import key_pair
+from sora.net.key_pair import TlsKeyPair
+from sora.net.tls import ensure_self_signed
+
+LETSENCRYPT: Final = Path("/etc/letsencrypt")
+"""The folder of certbot, with its certificates and renewal hooks."""
+_HOOK_TEMPLATE: Final = """\
+#!/bin/sh
+# certbot runs this when it has renewed a certificate: sora and Postfix read a copy, because its keys are root's alone.
+set -e
+[ "$RENEWED_LINEAGE" = "{lineage}" ] || exit 0
+install -m 644 "$RENEWED_LINEAGE/fullchain.pem" {certificate}
+install -m 640 -g {group} "$RENEWED_LINEAGE/privkey.pem" {key}
+# sora looks at the files by itself.
+postfix reload
+"""
+_HOOK_LINEAGE: Final = re.compile(r'(?<="\$RENEWED_LINEAGE" = ")[^"]*')
+
+
+@attrs.frozen
+class OperatorCertificate:
+    """The files of a certificate that the operator has provided."""
+
+    cert_file: Path
+    key_file: Path
+
+    @property
+    def lineage(self) -> Path | None:
+        """The folder in which certbot renews the certificate; None if it is not certbot's."""
+        folder = self.cert_file.absolute().parent
+        return folder if folder.parent == LETSENCRYPT / "live" else None
+
+
+def is_valid_for(pair: TlsKeyPair, hostname: str) -> bool:
+    """Tell whether the names in a certificate match a host name."""
+    return bool({hostname, f"*.{hostname.partition('.')[2]}"} & pair.hostnames)
+
+
+def is_self_made(pair: TlsKeyPair) -> bool:
+    """Tell whether a certificate is self-signed."""
+    return pair.chain[0].issuer == pair.chain[0].subject
+
+
+def check_certificate(cert_file: Path, key_file: Path, hostname: str) -> OperatorCertificate:
+    """Return a certificate that was checked for a host name.
+
+    Raises `ConfigurationInvalid` if it is not valid for it.
+    """
+    pair = key_pair.read_key_pair(cert_file, key_file)
+    if not is_valid_for(pair, hostname):
+        names = ", ".join(sorted(pair.hostnames)) or "no host"
+        raise ConfigurationInvalid([f"{cert_file}: is for {names}, not for {hostname}"])
+    return OperatorCertificate(cert_file, key_file)
+
+
+def find_certbot_certificate(hostname: str) -> OperatorCertificate | None:
+    """Return certbot's certificate for a host, or None."""
+    folder = LETSENCRYPT / "live" / hostname
+    try:
+        return check_certificate(folder / "fullchain.pem", folder / "privkey.pem", hostname)
+    except ConfigurationInvalid:
+        return None
+
+
+def read_served_pair(hostname: str, files: tuple[Path, Path] | None = None) -> TlsKeyPair | None:
+    """Return the certificate in two files, by default the installed one; None if there is none for the host.
+
+    The key is missing if this process may not read it.
+    """
+    cert_file, key_file = files or (CERTIFICATE_FILE, KEY_FILE)
+    try:
+        if key_file.exists() and not os.access(key_file, os.R_OK):
+            chain = tuple(x509.load_pem_x509_certificates(cert_file.read_bytes()))
+            pair = TlsKeyPair(chain, None, is_chain_ordered=True)
+        else:
+            pair = key_pair.read_key_pair(cert_file, key_file)
+    except (ConfigurationInvalid, OSError, ValueError):
+        return None
+    return pair if is_valid_for(pair, hostname) else None
+
+
+def is_installed(certificate: OperatorCertificate) -> bool:
+    """Tell whether a certificate is installed already."""
+    try:
+        pairs = ((certificate.cert_file, CERTIFICATE_FILE), (certificate.key_file, KEY_FILE))
+        return all(source.read_bytes() == target.read_bytes() for source, target in pairs)
+    except OSError:
+        return False
+
+
+def make_renewal_hook(certificate: OperatorCertificate) -> TextFile | None:
+    """Return the hook with which certbot installs renewed certificates; None for other certificates."""
+    if certificate.lineage is None:
+        return None
+    text = _HOOK_TEMPLATE.format(lineage=certificate.lineage, certificate=CERTIFICATE_FILE, key=KEY_FILE, group=ACCOUNT)
+    return TextFile(path=LETSENCRYPT / "renewal-hooks/deploy/sora", text=text, mode=0o755)
+
+
+def is_changed_hook(hook: TextFile) -> bool:
+    """Tell whether the present hook differs from a new one in more than comments and the certificate's folder."""
+    present, new = (
+        [_HOOK_LINEAGE.sub("", line) for line in text.splitlines() if not line.startswith("#")]
+        for text in (hook.read_present() or hook.text, hook.text)
+    )
+    return present != new
+
+
+def install_certificate(certificate: OperatorCertificate | None, hostname: str) -> None:
+    """Install the given certificate, or a self-signed one if none is installed for the host."""
+    TLS_FOLDER.mkdir(parents=True, exist_ok=True)
+    TLS_FOLDER.chmod(0o755)
+    if certificate is not None:
+        for source, target in ((certificate.cert_file, CERTIFICATE_FILE), (certificate.key_file, KEY_FILE)):
+            draft = target.with_name(f".{target.name}.new")
+            draft.touch(mode=0o600)
+            draft.write_bytes(source.read_bytes())
+            draft.replace(target)
+    elif read_served_pair(hostname) is None:
+        if CERTIFICATE_FILE.exists():
+            # This may be a certificate from an authority for the host's former name.
+            keep_copy(CERTIFICATE_FILE)
+            keep_copy(KEY_FILE)
+            CERTIFICATE_FILE.unlink()
+        ensure_self_signed(TLS_FOLDER, hostname)
+    CERTIFICATE_FILE.chmod(0o644)
+    shutil.chown(KEY_FILE, "root", ACCOUNT)
+    KEY_FILE.chmod(0o640)

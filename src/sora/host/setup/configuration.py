@@ -1,0 +1,327 @@
+"""Writes the configuration file for quickstart, and checks whether an existing one suits Postfix."""
+
+import re
+import tomllib
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import product
+from pathlib import Path
+from typing import Final
+
+import attrs
+import toml
+
+from sora.app.wiring.issued_certificates import find_certificate_directory
+from sora.certificates.pair import make_pair_path
+from sora.config.letsencrypt import DIRECTORY
+from sora.config.model import Configuration
+from sora.config.servers import HTTP_API, USER_API
+from sora.host.setup.answers import MailSite
+from sora.host.setup.sender_rewriting import RELAY_ADDRESS
+from sora.host.setup.spam_filter import TRAINING_URL
+from sora.host.setup.unit import BACKUP_RETENTION, BACKUPS
+
+TLS_FOLDER: Final = Path("/etc/sora/tls")
+"""The folder from which both sora and Postfix read the certificate. A new certificate needs no changed settings."""
+CERTIFICATE_FILE: Final = TLS_FOLDER / "tls-cert.pem"
+KEY_FILE: Final = TLS_FOLDER / "tls-key.pem"
+POSTFIX_SOCKETS: Final = {
+    "lmtp": "lmtp",
+    "policy": "policy",
+    "socketmap": "socketmap",
+    "dovecot_auth": "auth",
+    "milter": "milter",
+}
+"""The types of the servers that Postfix connects to, and the names of their sockets."""
+
+BACKUP_KEY: Final = Path("/etc/sora/backup-key")
+AUTHORITY_CA_FILE: Final = Path("/etc/sora/authority-ca.pem")
+"""A copy of the certificates to trust for the connection to the operator's own authority."""
+WEB_PORT: Final = 443
+OTHER_WEB_PORT: Final = 8444
+"""The port of the webmail if another web server has port 443."""
+DASHBOARD_PORT: Final = 8443
+_AUTOCONFIG_LINE: Final = re.compile(r"^([ \t]*autoconfig_domains[ \t]*=[ \t]*)\[[^]#\n]*]", re.MULTILINE)
+
+_TEMPLATE: Final = """\
+# sora on this host, as `sora-admin quickstart` wrote it. `sora-admin config show` has every setting that is in force;
+# after a change: `sora-admin config check --config {file}` and `systemctl reload sora`.
+
+[process]
+hostname = {hostname}
+
+[embedded]
+state = {state}
+{postgresql}
+{logging}{tls}
+# `sora-admin backup` encrypts with this key. Keep a copy of it on another host.
+[backup]
+key = {backup_key}
+{backup_place}
+# What mail programs are told besides the servers below: Postfix sends their mail.
+[autoconfig]
+services = [{submission}]
+
+# Postfix also sends what filters redirect, vacation replies, and what users send over JMAP.
+[relay]
+type = "smtp"
+smtp_host = "{relay}"
+smtp_tls = false
+
+# For mail programs.
+[servers.imaps]
+type = "imap"
+addr = ":993"
+tls = true
+
+[servers.managesieve]
+addr = ":4190"
+tls_use_starttls = true
+
+# For browsers: the webmail, and the admin page at /dashboard, which asks for a key of `sora-admin api-keys`.
+[servers.webmail]
+type = "http_user_api"
+addr = ":{web_port}"
+tls = true
+webmail = true
+allowed_hosts = ["0.0.0.0/0", "::/0"]
+
+[servers.dashboard]
+type = "http_api"
+addr = ":{dashboard_port}"
+tls = true
+allowed_hosts = ["0.0.0.0/0", "::/0"]
+
+{passwords}{more}# For Postfix, in a folder that nobody else can enter.
+"""
+_FILES_TEMPLATE: Final = """\
+[tls]
+cert_file = {certificate}
+key_file = {key}
+"""
+_LETSENCRYPT_TEMPLATE: Final = """\
+# The server orders and renews its certificate, as soon as its name leads here. You accept the authority's terms.
+[tls]
+provider = "letsencrypt"
+
+[tls.letsencrypt]
+domains = [{hostname}]
+{authority}"""
+_BACKUP_PLACE_TEXT: Final = f'place = "{BACKUPS}"\nkeep = "{BACKUP_RETENTION}"\n'
+LENGTH_RULE_TEXT: Final = "# New passwords need this many characters.\n[auth]\npassword_min_length = 12\n\n"
+_SYSTEM_POSTGRESQL_TEXT: Final = "prefer_system = true\n"
+_EMBEDDED_HEADING: Final = re.compile(r"^[ \t]*\[embedded\].*\n", re.MULTILINE)
+_LOGGING_TEXT: Final = '[logging]\noutput = "journald"\n\n'
+_AUTOCONFIG_TEXT: Final = """\
+# For mail programs that ask for their settings. It also answers the authority of the certificate.
+[servers.autoconfig]
+addr = ":80"
+
+"""
+_TRAINING_TEMPLATE: Final = """\
+# Rspamd learns from mail that users move into and out of Junk.
+[spam_training]
+enabled = true
+endpoint = {endpoint}
+
+"""
+
+
+@attrs.frozen(kw_only=True)
+class ServiceParts:
+    """What the configuration has if the host allows it."""
+
+    has_web_ports: bool = True
+    """Ports 80 and 443 are free for sora."""
+    has_letsencrypt: bool = False
+    """The server orders its certificate. This needs port 80."""
+    has_spam_filter: bool = False
+    has_journal: bool = False
+    """systemd runs the server."""
+    has_system_postgresql: bool = False
+    """The server runs the PostgreSQL of the distribution."""
+    has_password_rule: bool = True
+    """New passwords have a minimum length. Hosts that earlier versions have set up do not get the rule."""
+    has_relay_port: bool = False
+    """Postfix has a port for sora's mail, where forwarded mail gets a new sender, and no second verdict of Rspamd."""
+
+    @classmethod
+    def list_all(cls) -> "Iterator[ServiceParts]":
+        """Yield all combinations."""
+        for values in product((True, False), repeat=len(attrs.fields(cls))):
+            yield cls(**dict(zip(attrs.fields_dict(cls), values, strict=True)))
+
+
+_PLAIN_RELAY: Final = "127.0.0.1:25"
+DEFAULT_PARTS: Final = ServiceParts()
+
+
+def make_text(site: MailSite, sockets: Path, parts: ServiceParts = DEFAULT_PARTS) -> str:
+    """Return the text of the configuration file. `sockets` is the folder for Postfix's sockets."""
+    hostname = _format_toml(site.hostname)
+    if parts.has_letsencrypt:
+        authority = "".join(f"{name} = {value}\n" for name, value in _list_order_settings(site))
+        tls = _LETSENCRYPT_TEMPLATE.format(hostname=hostname, authority=authority)
+    else:
+        tls = _FILES_TEMPLATE.format(certificate=_format_toml(CERTIFICATE_FILE), key=_format_toml(KEY_FILE))
+    more = _AUTOCONFIG_TEXT if parts.has_web_ports else ""
+    if parts.has_spam_filter:
+        more += _TRAINING_TEMPLATE.format(endpoint=_format_toml(TRAINING_URL))
+    head = _TEMPLATE.format(
+        file=site.config,
+        hostname=hostname,
+        state=_format_toml(site.state),
+        postgresql=_SYSTEM_POSTGRESQL_TEXT if parts.has_system_postgresql else "",
+        tls=tls,
+        backup_key=_format_toml(f"file:{BACKUP_KEY}"),
+        backup_place=_BACKUP_PLACE_TEXT,
+        logging=_LOGGING_TEXT if parts.has_journal else "",
+        web_port=WEB_PORT if parts.has_web_ports else OTHER_WEB_PORT,
+        dashboard_port=DASHBOARD_PORT,
+        passwords=LENGTH_RULE_TEXT if parts.has_password_rule else "",
+        more=more,
+        relay=RELAY_ADDRESS if parts.has_relay_port else _PLAIN_RELAY,
+        submission=_format_toml(f"submissions://{site.hostname}"),
+    )
+    return head + "\n".join(_make_socket_section(type, sockets) for type in POSTFIX_SOCKETS)
+
+
+def _make_socket_section(type: str, sockets: Path) -> str:
+    return f"[servers.{type}]\naddr = {_format_toml(f'unix:{sockets / POSTFIX_SOCKETS[type]}')}\n"
+
+
+def add_milter(text: str, configuration: Configuration, sockets: Path) -> str:
+    """Return the text of a configuration with the milter, which earlier versions of quickstart did not write."""
+    if "milter" in configuration.servers or any(server.type == "milter" for server in configuration.servers.values()):
+        return text
+    return f"{text.rstrip()}\n\n{_make_socket_section('milter', sockets)}"
+
+
+def add_system_postgresql(text: str) -> str:
+    """Return the text of a configuration with `embedded.prefer_system`; unchanged if it has an unusual form."""
+    return set_embedded_setting(text, "prefer_system = true")
+
+
+def set_embedded_setting(text: str, line: str) -> str:
+    """Return the text of a configuration with a line in `[embedded]`, in place of one that has the same key.
+
+    A text in which that would change anything else stays as it is.
+    """
+    document, setting = tomllib.loads(text), tomllib.loads(line)
+    expected = document | {"embedded": document.get("embedded", {}) | setting}
+    [key] = setting
+    for changed in (
+        re.sub(rf"(?m)^{key}[ \t]*=[^\r\n]*", lambda _: line, text, count=1),
+        _EMBEDDED_HEADING.sub(lambda heading: f"{heading[0]}{line}\n", text, count=1),
+        f"{text.rstrip()}\n\n[embedded]\n{line}\n",
+    ):
+        with suppress(tomllib.TOMLDecodeError):
+            if tomllib.loads(changed) == expected:
+                return changed
+    return text
+
+
+def add_autoconfig_domain(text: str, configuration: Configuration, domain: str) -> str:
+    """Return the text of a configuration with a further domain, if it has `autoconfig_domains` in one line."""
+    ordered = configuration.active_letsencrypt
+    if ordered is None or f"autoconfig.{domain}" in ordered.names:
+        return text
+    domains = [*ordered.autoconfig_domains, domain]
+    names = ", ".join(map(_format_toml, domains))
+    changed = _AUTOCONFIG_LINE.sub(lambda found: f"{found[1]}[{names}]", text, count=1)
+    # The line may be part of a text. Changing it could then put settings in force that a restore has not checked.
+    with suppress(tomllib.TOMLDecodeError):
+        expected_document = tomllib.loads(text)
+        expected_document["tls"].setdefault("letsencrypt", {})["autoconfig_domains"] = domains
+        if tomllib.loads(changed) == expected_document:
+            return changed
+    return text
+
+
+def _list_order_settings(site: MailSite) -> Iterator[tuple[str, str]]:
+    """Yield the settings for hosts of mail domains, and for another authority than Let's Encrypt, in TOML."""
+    if site.autoconfig_domains:
+        yield "autoconfig_domains", f"[{', '.join(map(_format_toml, site.autoconfig_domains))}]"
+    if site.directory_url != DIRECTORY:
+        yield "directory_url", _format_toml(site.directory_url)
+    if site.ca_file is not None:
+        yield "ca_file", _format_toml(site.ca_file)
+
+
+def is_own_text(text: str, site: MailSite, sockets: Path) -> bool:
+    """Tell whether quickstart has written a configuration, and the operator has not changed it.
+
+    Earlier runs may have written it for fewer domains, or without the milter and the place of backups.
+    """
+    domains = site.autoconfig_domains
+    earlier = [attrs.evolve(site, autoconfig_domains=domains[:count]) for count in range(len(domains) + 1)]
+    texts = (make_text(one, sockets, parts) for one in reversed(earlier) for parts in ServiceParts.list_all())
+    milter = "\n" + _make_socket_section("milter", sockets)
+    return any(text in (own, own.replace(_BACKUP_PLACE_TEXT, "").removesuffix(milter)) for own in texts)
+
+
+def is_replaceable(text: str, configuration: Configuration, site: MailSite, sockets: Path) -> bool:
+    """Tell whether a new configuration loses none of the operator's settings.
+
+    That is so if the present one names at most the state directory, or is quickstart's for another name or authority.
+    """
+    document = tomllib.loads(text)
+    if document.keys() <= {"embedded"} and document.get("embedded", {}).keys() <= {"state"}:
+        return True
+    former = attrs.evolve(site, hostname=configuration.process.hostname or site.hostname)
+    if (ordered := configuration.active_letsencrypt) is not None:
+        former = attrs.evolve(former, directory_url=ordered.directory_url, ca_file=ordered.ca_file)
+    return is_own_text(text, former, sockets)
+
+
+def list_absent_parts(configuration: Configuration, site: MailSite, parts: ServiceParts) -> list[str]:
+    """Return what a configuration lacks that a new one would have, and that is not needed."""
+    ordered, autoconfig = configuration.active_letsencrypt, f"autoconfig.{site.domain}"
+    has = {
+        "a webmail": any(server.webmail for server in configuration.list_reachable_servers(USER_API)),
+        "an admin page": bool(configuration.list_reachable_servers(HTTP_API)),
+        "a relay": bool(configuration.relay.type),
+        f"{site.domain} in tls.letsencrypt.autoconfig_domains": ordered is None or autoconfig in ordered.names,
+        "training of the spam filter": configuration.spam_training.enabled or not parts.has_spam_filter,
+        f'relay.smtp_host = "{RELAY_ADDRESS}", so that forwarded mail passes SPF and is not judged again': (
+            configuration.relay.smtp_host != _PLAIN_RELAY or not parts.has_relay_port
+        ),
+    }
+    return [name for name, is_there in has.items() if not is_there]
+
+
+def find_certificate_files(configuration: Configuration, hostname: str) -> tuple[Path, Path]:
+    """Return the files from which the server reads its certificate and its key."""
+    if configuration.active_letsencrypt is not None:
+        file = make_pair_path(find_certificate_directory(configuration), hostname)
+        return file, file
+    return CERTIFICATE_FILE, KEY_FILE
+
+
+def _format_toml(value: object) -> str:
+    """Return a value as a TOML string."""
+    return toml.dumps({"x": str(value)}).removeprefix("x = ").strip()
+
+
+def find_missing(configuration: Configuration, site: MailSite, sockets: Path) -> list[str]:
+    """Return the sections and settings that a configuration lacks for quickstart."""
+    addresses = {server.type: set[str]() for server in configuration.list_started_servers()}
+    for server in configuration.list_started_servers():
+        addresses[server.type].add(server.addr)
+    missing = [
+        f"[servers.{type}] at {sockets / name}"
+        for type, name in POSTFIX_SOCKETS.items()
+        if f"unix:{sockets / name}" not in addresses.get(type, set())
+    ]
+    if not configuration.list_reachable_servers("imap"):
+        missing.append("a server of type imap with TLS for other hosts")
+    if configuration.process.hostname != site.hostname:
+        missing.append(f'[process] hostname = "{site.hostname}"')
+    ordered = configuration.active_letsencrypt
+    if ordered is not None and site.hostname not in ordered.names:
+        missing.append(f'"{site.hostname}" in [tls.letsencrypt] domains')
+    if ordered is None and configuration.tls.cert_file != CERTIFICATE_FILE:
+        missing.append(f'[tls] cert_file = "{CERTIFICATE_FILE}", which Postfix shows too')
+    if ordered is not None and (ordered.directory_url, ordered.ca_file) != (site.directory_url, site.ca_file):
+        missing.append(f"[tls.letsencrypt] directory_url = {_format_toml(site.directory_url)}")
+    return missing

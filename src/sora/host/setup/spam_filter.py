@@ -1,0 +1,182 @@
+"""Sets up Rspamd for quickstart: it marks spam, learns from users, and signs mail with DKIM and ARC."""
+
+import base64
+import re
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+from cryptography.hazmat.primitives import serialization
+
+from sora.certificates.pair import make_private_key
+from sora.config.location import find_dkim_record_file
+from sora.host.setup import host
+from sora.host.setup.files import TextFile
+from sora.mail.outgoing_gate import SIGNING_FIELD
+from sora.protocols.autoconfig.records import format_record
+from sora.storage.disk.root_access import read_file_safely, write_file_safely
+
+PACKAGES: Final = ("rspamd", "redis-server")
+"""Debian's packages, with programs of the same names. Rspamd remembers in Redis what it has learnt."""
+START_TIME_MAX: Final = 180.0
+"""Seconds for the start of Rspamd. The first one compiles its patterns, for most of a minute on a slow host."""
+MILTER_PORT: Final = 11332
+MILTER: Final = f"inet:127.0.0.1:{MILTER_PORT}"
+"""Where Rspamd accepts mail from Postfix by default."""
+TRAINING_URL: Final = "http://127.0.0.1:11334/learn{type}"
+"""Where Rspamd learns. By default it asks programs on the same host for no password."""
+KEY_FOLDER: Final = Path("/var/lib/rspamd/dkim")
+SELECTOR: Final = "sora"
+GROUP: Final = "_rspamd"
+RELAY_TAG: Final = "sora-relay"
+"""How Postfix tells Rspamd that mail has come to the port for sora's outgoing mail. No sender can claim that."""
+_SETTINGS_FOLDER: Final = Path("/etc/rspamd")
+_KEY_MAX: Final = 65_536
+_TXT_STRING_MAX: Final = 255
+"""Octets of one string in a TXT record (RFC 1035 3.3)."""
+_KEYS: Final = f"""\
+# From `sora-admin quickstart`. Each domain has a key of its own, and no other domain is signed for.
+path = "{KEY_FOLDER}/$domain.$selector.key";
+selector = "{SELECTOR}";
+use_esld = false;
+"""
+_SIGNING_RULE: Final = f"""\
+# From `sora-admin quickstart`. Only mail that sora's milter has checked is signed, for the domain that it names.
+allow_hdrfrom_mismatch = true;
+allow_hdrfrom_multiple = true;
+allow_username_mismatch = true;
+use_domain_custom = <<EOD
+return function(task)
+  local domain = task:get_header('{SIGNING_FIELD}')
+  if domain then
+    require('lua_mime').modify_headers(task, {{remove = {{['{SIGNING_FIELD}'] = 0}}}})
+    return domain:match('^[%w_.-]+$')
+  end
+end
+EOD
+"""
+_FORMER_VERDICTS: Final = """\
+# From `sora-admin quickstart`. Filters read the score in these fields, so those of senders are removed.
+use = ["x-spamd-result", "x-spam-status"];
+"""
+_VERDICTS: Final = """\
+# From `sora-admin quickstart`. Filters read the verdict in these fields, so those of senders are removed.
+use = ["x-spamd-result", "x-spam-status", "remove-headers"];
+local_headers = ["remove-headers"];
+authenticated_headers = ["remove-headers"];
+routines { remove-headers { headers { "X-Spam-Flag" = 0; } } }
+"""
+_FORMER_OWN_MAIL: Final = f"""\
+# From `sora-admin quickstart`. Mail of users never leaves marked as spam. Clear spam is still refused.
+sora_users {{
+  header {{ "{SIGNING_FIELD}" = "/./"; }}
+  apply {{ actions {{ greylist = null; "add header" = null; }} }}
+}}
+"""
+_OWN_MAIL: Final = f"""\
+# From `sora-admin quickstart`. Mail of users never leaves marked as spam. Clear spam is still refused.
+sora_users {{
+  priority = medium;
+  header {{ "{SIGNING_FIELD}" = "/./"; }}
+  apply {{ actions {{ greylist = null; "add header" = null; }} }}
+}}
+
+# All other mail from sora is forwarded. It was judged when it arrived, and leaves as it is.
+sora_forwards {{
+  priority = low;
+  request_header {{ "MTA-Name" = "^{RELAY_TAG}$"; }}
+  want_spam = yes;
+}}
+"""
+_FORMER_TEXTS: Final = {_VERDICTS: _FORMER_VERDICTS, _OWN_MAIL: _FORMER_OWN_MAIL}
+"""What earlier versions have written in place of a text."""
+_NEEDED_WORDS: Final = {
+    "override.d/dkim_signing.conf": (SIGNING_FIELD, "Rspamd may sign forged mail"),
+    "local.d/milter_headers.conf": ("X-Spam-Flag", "a sender's X-Spam-Flag overrules Rspamd"),
+    "local.d/settings.conf": (RELAY_TAG, "Rspamd may mark or refuse mail on its way out"),
+}
+"""A word that a file of the operator must contain, and what happens otherwise."""
+_FILES: Final = {
+    "local.d/dkim_signing.conf": _KEYS,
+    # In a file of its own, so that it also applies on hosts that have the first one already.
+    "override.d/dkim_signing.conf": _SIGNING_RULE,
+    # Mail from outside is sealed for the recipient's domain, so that it can be forwarded.
+    "local.d/arc.conf": _KEYS + 'sign_inbound = true;\nuse_domain = "recipient";\n',
+    "local.d/redis.conf": '# From `sora-admin quickstart`.\nservers = "127.0.0.1";\n',
+    # The classifier needs 200 good messages, and users teach it only those that they move out of Junk.
+    "local.d/classifier-bayes.conf": "# From `sora-admin quickstart`.\nautolearn = true;\n",
+    "local.d/milter_headers.conf": _VERDICTS,
+    "local.d/settings.conf": _OWN_MAIL,
+}
+
+
+def is_available() -> bool:
+    """Tell whether Rspamd is installed, or can be installed from Debian's packages."""
+    return all(host.has_program(name) or host.can_install(name) for name in PACKAGES)
+
+
+def is_running() -> bool:
+    """Tell whether Rspamd accepts mail from Postfix."""
+    return host.is_port_used("127.0.0.1", MILTER_PORT)
+
+
+def start(installed: Sequence[str]) -> None:
+    """Start Rspamd and Redis with their new settings. Packages that were just installed have these already."""
+    for name in reversed(PACKAGES):
+        host.start_service(name, again=name not in installed)
+
+
+def list_missing_packages() -> list[str]:
+    """Return the packages to install."""
+    return [name for name in PACKAGES if not host.has_program(name)]
+
+
+def make_files() -> list[TextFile]:
+    """Return Rspamd's settings. Files that the operator has written are left out."""
+    files = [TextFile(path=_SETTINGS_FOLDER / name, text=text) for name, text in _FILES.items()]
+    return [file for file in files if file.read_present() in (None, _FORMER_TEXTS.get(file.text))]
+
+
+def list_remarks() -> list[str]:
+    """Return what the operator's own settings lack."""
+    written = [file.path for file in make_files()]
+    return [
+        f"{path} is yours, so {consequence}: move it away and run this again"
+        for name, (word, consequence) in _NEEDED_WORDS.items()
+        if (path := _SETTINGS_FOLDER / name) not in written and word not in path.read_text("utf-8", "replace")
+    ]
+
+
+def is_setting(path: Path) -> bool:
+    """Tell whether a file has settings of Rspamd."""
+    return path.is_relative_to(_SETTINGS_FOLDER)
+
+
+def find_key_file(domain: str) -> Path:
+    """Return the file with the private key that signs the mail of a domain."""
+    return KEY_FOLDER / f"{domain}.{SELECTOR}.key"
+
+
+def make_key(domain: str) -> None:
+    """Make the key of a domain, unless there is one, and leave its DNS record for the admin page."""
+    file = find_key_file(domain)
+    if not file.exists():
+        host.make_folder(KEY_FOLDER, owner="root", group=GROUP, mode=0o750)
+        host.write_secret(file, make_private_key("rsa-2048"), group=GROUP)
+    for record in make_key_record(domain):
+        write_file_safely(find_dkim_record_file(domain), f"{record}\n".encode(), 0o644)
+
+
+def make_key_record(domain: str) -> Iterator[str]:
+    """Yield the DNS record for the key of a domain, as a line of a zone file; nothing if there is no key."""
+    try:
+        key = serialization.load_pem_private_key(read_file_safely(find_key_file(domain), _KEY_MAX)[0], None)
+    except PermissionError:
+        yield f"; {SELECTOR}._domainkey.{domain}. needs a record for the DKIM key, which root can print"
+        return
+    except (OSError, ValueError):
+        return
+    public = key.public_key().public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
+    text = f"v=DKIM1; k=rsa; p={base64.b64encode(public).decode()}"
+    strings = " ".join(f'"{part}"' for part in re.findall(f".{{1,{_TXT_STRING_MAX}}}", text))
+    yield format_record(f"{SELECTOR}._domainkey.{domain}", f"TXT {strings}")

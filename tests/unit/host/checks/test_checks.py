@@ -1,0 +1,399 @@
+"""Tests of the doctor's checks: each reports exactly the broken part and names the next step."""
+
+from datetime import timedelta
+from ipaddress import ip_address
+
+from twisted.internet.defer import fail
+
+from sora.core.errors import ObjectStoreUnavailable
+from sora.host.checks.host_probe import WaitingMail
+from sora.host.configuration_check import RemarkSeverity
+from sora.host.setup.self_test import TrialFailed
+from sora.host.setup.sender_rewriting import REVERSE_MAP
+from sora.recovery.backup.disks import PlaceDistance
+from sora.storage.interfaces.backups import BackupRecord
+from sora.storage.interfaces.journal import JournalRecord
+from tests.unit.host.checks.healthy_service import ADDRESS, CONFIG, GIB, HOST, DoctorTestCase
+
+WARNING = RemarkSeverity.WARNING
+
+
+class HostTests(DoctorTestCase):
+    def test_doctor_reports_nothing_for_a_healthy_service(self) -> None:
+        self.assertEqual(self.examine(), [])
+
+    def test_doctor_reports_a_stopped_server(self) -> None:
+        self.service["server_problem"] = "no server answers at /var/lib/sora/control"
+        [finding] = self.examine("server", "ports", "mail")
+        self.assertIn("no server answers", finding.text)
+        self.assertIn("systemctl restart sora", finding.next_step)
+
+    def test_doctor_suggests_quickstart_on_a_host_without_a_configuration(self) -> None:
+        self.service |= {"server_problem": "no server answers", "config": None}
+        [finding] = self.examine("server")
+        self.assertIn("sora-admin quickstart", finding.next_step)
+
+    def test_doctor_reports_an_unreachable_database(self) -> None:
+        self.service |= {"storage": None, "storage_problem": "127.0.0.1:5432: Connection refused"}
+        self.assert_next_step("config check --connect --config /etc/sora.toml", about="127.0.0.1:5432")
+
+    def test_doctor_reports_a_closed_imaps_port(self) -> None:
+        self.host.closed_ports = {993}
+        self.assert_next_step("systemctl restart sora", about="[servers.imaps] does not answer")
+
+    def test_doctor_reports_that_postfix_is_stopped(self) -> None:
+        self.host.closed_ports = {25, 465}
+        self.assert_next_step("systemctl restart postfix", about="port 25")
+
+    def test_doctor_reports_a_closed_submission_port(self) -> None:
+        self.host.closed_ports = {465}
+        self.assert_next_step("sora-admin quickstart", about="users cannot send")
+
+    def test_doctor_reports_unreachable_rspamd_only_if_postfix_uses_it(self) -> None:
+        self.host.closed_ports = {11332}
+        self.assert_next_step("systemctl restart rspamd", about="neither filtered nor signed")
+        del self.host.postfix["smtpd_milters"]
+        self.assertEqual(self.examine(), [])
+
+    def test_doctor_warns_that_users_can_forge_senders_if_the_milter_is_missing(self) -> None:
+        self.config_text += '[servers.dovecot_auth]\naddr = "unix:/run/auth"\n'
+        [finding] = self.examine("ports")
+        self.assertIn("send as anybody", finding.text)
+        self.config_text += '[servers.milter]\naddr = "unix:/run/milter"\n'
+        self.assertEqual(self.examine("ports"), [])
+
+    def test_doctor_reports_a_failed_nightly_backup_even_if_a_recent_backup_exists(self) -> None:
+        self.host.failed_units = {"sora-backup.service"}
+        self.assert_next_step("journalctl --unit sora-backup.service", about="nightly backup has failed")
+
+    def test_doctor_reports_a_nearly_full_disk(self) -> None:
+        self.host.free = 8 * GIB
+        self.assert_next_step("add space", about="only 8.0 of 100 GiB", severity=WARNING)
+        self.host.free = GIB
+        self.assert_next_step("add space", about="only 1.0 of 100 GiB")
+
+    def test_doctor_warns_about_an_unsynchronized_clock(self) -> None:
+        self.host.synchronized = False
+        self.assert_next_step("timedatectl set-ntp true", about="clock", severity=WARNING)
+        self.host.is_contained = True
+        self.assert_next_step("on the machine that runs this container", about="clock", severity=WARNING)
+
+    def test_doctor_warns_if_no_backup_exists(self) -> None:
+        self.storage.store.backups._records.clear()
+        self.assert_next_step("sora-admin backup --to", about="all mail would be lost", severity=WARNING)
+
+    def test_doctor_only_warns_if_the_backups_are_on_the_disk_of_the_mail(self) -> None:
+        self.distance = PlaceDistance.SAME_DISK
+        self.assert_next_step("set backup.place", about="/srv/backup is on the same disk", severity=WARNING)
+
+    def test_doctor_warns_if_the_last_backup_is_old(self) -> None:
+        self.storage.store.backups._records[:] = [BackupRecord(self.now - timedelta(days=3), "/srv/backup", 1)]
+        self.assert_next_step("backup --to /srv/backup", about="the last backup is of", severity=WARNING)
+
+
+class CertificateTests(DoctorTestCase):
+    def test_doctor_reports_an_expired_certificate(self) -> None:
+        self.host.certificate |= {"ends_at": self.now - timedelta(days=1), "distrust": "certificate has expired"}
+        self.assert_next_step("certbot renew", about="on port 993, 465 expired")
+
+    def test_doctor_warns_about_a_certificate_that_expires_soon(self) -> None:
+        self.host.certificate["ends_at"] = self.now + timedelta(days=5)
+        self.assert_next_step("certbot renew", about="expires on", severity=WARNING)
+
+    def test_doctor_reports_a_certificate_issued_for_another_host(self) -> None:
+        self.host.certificate |= {"names": "old.example.org", "is_for_host": False}
+        self.assert_next_step(f"get one for {HOST}", about="is for old.example.org")
+
+    def test_doctor_reports_a_self_signed_certificate(self) -> None:
+        self.host.certificate |= {"is_self_made": True, "distrust": "self-signed certificate"}
+        self.assert_next_step('provider = "letsencrypt"', about="self-signed")
+        self.config_text = f'{CONFIG}\n[tls]\nprovider = "letsencrypt"\n[tls.letsencrypt]\ndomains = ["{HOST}"]\n'
+        self.assert_next_step("sora-admin tls list", about="self-signed")
+
+    def test_doctor_reports_that_postfix_still_serves_an_old_certificate(self) -> None:
+        self.host.submission_certificate = {"is_self_made": True}
+        self.assert_next_step("postfix reload", about="on port 465 is self-signed")
+
+    def test_doctor_reports_an_incomplete_certificate_chain(self) -> None:
+        self.host.certificate["distrust"] = "unable to get local issuer certificate"
+        self.assert_next_step("fullchain.pem", about="do not trust")
+
+    def test_doctor_warns_if_the_autodiscover_host_has_no_certificate(self) -> None:
+        self.config_text = f"""{CONFIG}
+[servers.autoconfig]
+type = "autoconfig"
+addr = ":443"
+tls = true
+[tls]
+provider = "letsencrypt"
+[tls.letsencrypt]
+domains = ["{HOST}"]
+autoconfig_domains = ["example.org"]
+"""
+        for host in ("autoconfig.example.org", "autodiscover.example.org"):
+            self.records[host, "A"] = [ADDRESS]
+        self.records["_autodiscover._tcp.example.org", "SRV"] = [f"0 1 443 {HOST}"]
+        self.assertEqual(self.examine(), [])
+        self.host.uncertified_names = {"autodiscover.example.org"}
+        self.assert_next_step("sora-admin tls list", about="for autodiscover.example.org", severity=WARNING)
+
+
+class OutgoingMailTests(DoctorTestCase):
+    def test_doctor_warns_if_no_relay_is_configured(self) -> None:
+        self.config_text = CONFIG.replace('type = "smtp"', "").replace('smtp_host = "127.0.0.1:25"', "")
+        self.assert_next_step("[relay]", about="out-of-office replies", severity=WARNING)
+
+    def test_doctor_reports_a_relay_that_refuses_connections(self) -> None:
+        self.successResultOf(self.storage.store.outbox.record_relay_state("Connection refused", 5.0))
+        self.assert_next_step("relay retry --all", about="the relay accepts no mail: Connection refused")
+
+    def test_doctor_warns_about_old_mail_in_the_postfix_queue(self) -> None:
+        long_ago = self.clock.seconds() - 7200
+        for reason, step in (
+            ("connect to mx.example.net[192.0.2.9]:25: Connection timed out", "ask your provider to open port 25"),
+            ("connect to example.org[sora/lmtp]: No such file or directory", "systemctl start sora"),
+            ("451 try again later", "postqueue -p"),
+        ):
+            with self.subTest(reason=reason):
+                self.host.queue = [WaitingMail(arrived_at=long_ago, reason=reason)]
+                self.assert_next_step(step, about=reason, severity=WARNING)
+        self.host.queue = [WaitingMail(arrived_at=self.clock.seconds(), reason="451 try again later")]
+        self.assertEqual(self.examine(), [])
+
+
+class SenderRewritingTests(DoctorTestCase):
+    def setUp(self) -> None:
+        super().setUp()
+        self.config_text = CONFIG.replace(":25", ":10525")
+        self.host.postfix["recipient_canonical_maps"] = REVERSE_MAP.split(",")
+        self.records[HOST, "TXT"] = ["v=spf1 a ~all"]
+
+    def test_doctor_reports_a_stopped_postsrsd_only_if_postfix_uses_it(self) -> None:
+        self.host.closed_ports.add(10001)
+        self.assert_next_step("systemctl restart postsrsd", about="forwarded mail does not leave")
+        self.host.postfix["recipient_canonical_maps"] = []
+        self.assertEqual(self.examine(), [])
+
+    def test_doctor_reports_that_postfix_lacks_the_port_for_outgoing_mail(self) -> None:
+        self.host.closed_ports.add(10525)
+        self.assert_next_step("quickstart", about="port 10525")
+
+    def test_doctor_warns_if_the_relay_bypasses_postsrsd(self) -> None:
+        self.config_text = CONFIG
+        self.assert_next_step("127.0.0.1:10525", about="bypasses postsrsd", severity=WARNING)
+
+    def test_doctor_warns_if_backups_cannot_read_the_secret_of_postsrsd(self) -> None:
+        self.host.hides_secret = True
+        self.assert_next_step("quickstart", about="postsrsd's secret", severity=WARNING)
+
+    def test_doctor_warns_if_the_domain_of_rewritten_senders_has_no_spf_record(self) -> None:
+        del self.records[HOST, "TXT"]
+        self.assert_next_step('"v=spf1 a ~all"', about=f"{HOST} has no SPF record", severity=WARNING)
+
+
+class MailTests(DoctorTestCase):
+    def test_doctor_reports_an_error_if_postfix_refuses_its_test_mail(self) -> None:
+        self.host.failure = TrialFailed("a mail from outside: 554 5.7.1 Relay access denied")
+        self.assert_next_step("sora-admin quickstart example.org", about="Relay access denied")
+
+    def test_doctor_reports_an_error_if_its_test_mail_does_not_arrive(self) -> None:
+        self.host.failure = TrialFailed("a mail from outside: not there after 30 s; `postqueue -p` says where it waits")
+        self.assert_next_step("postqueue -p", about="not there after")
+
+    def test_doctor_warns_about_a_domain_without_a_postmaster_address(self) -> None:
+        self.service["domains"] = ("example.org",)
+        self.run_ok(
+            "accounts",
+            "update",
+            "-c",
+            str(self.config),
+            "--email",
+            "ann@example.org",
+            "--remove-alias",
+            "postmaster@example.org",
+        )
+        self.assert_next_step("--add-alias postmaster@example.org", about="postmaster@example.org", severity=WARNING)
+
+    def test_doctor_names_a_given_up_address_until_it_is_added_again(self) -> None:
+        accounts, address = self.storage.store.accounts, "postmaster@example.org"
+        accounts.mark_given_up(self.successResultOf(accounts.read_account(address)).id, address)
+        (finding,) = self.examine("addresses")
+        self.assertIn(f"{address} takes neither mail nor sign-ins", finding.text)
+        update = ("accounts", "update", "-c", str(self.config), "--email", address)
+        self.assertIn("must decide who has", self.admin(*update, "--password", "lantern-1717").stderr)
+        add = ("credentials", "add", "-c", str(self.config), address, "--name", "phone")
+        self.assertIn("must decide who has", self.admin(*add).stderr)
+        self.run_ok(*update, "--add-alias", address, "--password", "lantern-1717")
+        self.assertEqual(self.examine("addresses"), [])
+
+    def test_doctor_names_an_address_whose_mail_waits_for_a_later_account(self) -> None:
+        self.storage.store.journal.awaited = ["later@example.org"]
+        (finding,) = self.examine("addresses")
+        self.assertIn("mail for later@example.org waits", finding.text)
+
+    def test_doctor_says_why_a_database_waits_for_the_operator(self) -> None:
+        self.storage.store.journal.record = JournalRecord(hold="another database has written the newest segment")
+        for check in ("journal", "addresses"):
+            (finding,) = self.examine(check)
+            self.assertEqual(finding.next_step, "another database has written the newest segment")
+
+    def test_doctor_reports_that_mail_waits_while_the_object_store_cannot_rule_out_a_restore(self) -> None:
+        self.patch(type(self.storage), "compare_with_journal", lambda _: fail(ObjectStoreUnavailable("no answer")))
+        self.assertIn("cannot be compared", self.examine("journal")[0].text)
+        self.storage.store.journal.record = JournalRecord(is_checked=False)
+        (finding,) = self.examine("journal")
+        self.assertEqual((finding.text.startswith("all mail waits"), finding.next_step), (True, "no answer"))
+
+    def test_doctor_reports_a_journal_that_is_more_than_five_minutes_behind(self) -> None:
+        self.storage.store.journal.lag = 300.0
+        self.assertEqual(self.examine("journal"), [])
+        self.storage.store.journal.lag = 600.0
+        self.assertIn("the journal is 10 minutes behind", self.examine("journal")[0].text)
+
+    def test_doctor_sends_no_test_mail_to_a_forward_and_names_lists_that_reach_nobody(self) -> None:
+        config = ("-c", str(self.config))
+        self.run_ok(
+            "accounts", "create", *config, "--email", "cy@example.org", "--password-stdin", stdin="lantern-17\n"
+        )
+        for address in ("ann@example.org", "sales@example.org"):
+            self.run_ok("forwards", "add", *config, address, "cy@example.org")
+        # A test message would be found to lack its signature.
+        del self.host.message["DKIM-Signature"]
+        self.assertEqual(self.examine("mail"), [])
+        self.assertEqual(self.examine("forwards"), [])
+        deletion = self.admin("accounts", "delete", *config, "--email", "cy@example.org", "--yes")
+        self.assertIn("the list sales@example.org reaches nobody", deletion.stderr)
+        first, second = (finding.text for finding in self.examine("forwards"))
+        self.assertIn("ann@example.org has targets that get no mail: cy@example.org", first)
+        self.assertIn("sales@example.org reaches nobody", second)
+
+    def test_doctor_sends_a_test_mail_to_every_domain(self) -> None:
+        self.service["domains"] = ("a.example", "b.example", "example.org")
+        self.host.postfix["mydestination"] = ["A.example"]
+        del self.host.message["DKIM-Signature"]
+        first, second, third = (finding.text for finding in self.examine("mail"))
+        self.assertIn("postmaster@a.example receives no mail", first)
+        self.assertIn("Postfix does not know b.example", second)
+        self.assertIn("example.org has no DKIM signature", third)
+
+    def test_doctor_accepts_domains_that_postfix_looks_up_by_socketmap(self) -> None:
+        self.host.postfix["virtual_mailbox_domains"] = ["socketmap:unix:sora/socketmap:domains"]
+        self.assertEqual(self.examine("mail"), [])
+
+    def test_doctor_warns_if_its_test_mail_has_no_dkim_signature(self) -> None:
+        del self.host.message["DKIM-Signature"]
+        self.assert_next_step("installs and starts Rspamd", about="no DKIM signature", severity=WARNING)
+
+    def test_doctor_reports_a_dkim_key_that_is_missing_from_dns(self) -> None:
+        del self.records["one._domainkey.example.org", "TXT"]
+        self.assert_next_step(
+            "sora-admin quickstart example.org --dry-run", about="one._domainkey.example.org is missing"
+        )
+
+    def test_doctor_removes_its_temporary_password_after_the_mail_check(self) -> None:
+        self.host.failure = TrialFailed("no")
+        self.examine("mail")
+        account = self.successResultOf(self.storage.store.accounts.read_account("ann@example.org"))
+        kept = self.successResultOf(self.storage.store.credentials.list_credentials(account.id))
+        self.assertEqual(len(kept), 1)
+
+
+class DnsTests(DoctorTestCase):
+    def test_doctor_reports_that_the_host_has_no_ipv4_address_in_dns(self) -> None:
+        del self.records[HOST, "A"]
+        found = self.examine("dns")
+        self.assertIn(f"{HOST}. A {ADDRESS}", found[0].next_step)
+
+    def test_doctor_reports_error_if_dns_points_to_another_host(self) -> None:
+        self.records[HOST, "A"] = ["198.51.100.7"]
+        self.records["example.org", "TXT"] = ["v=spf1 ip4:198.51.100.0/24 -all"]
+        self.assert_next_step(f"in the DNS to {ADDRESS}", about="198.51.100.7, which is not this host")
+
+    def test_doctor_reports_a_missing_or_wrong_ptr_record(self) -> None:
+        self.records["1.2.0.192.in-addr.arpa", "PTR"] = ["host-1.provider.example"]
+        self.assert_next_step(f"set its reverse DNS name to {HOST}", about="host-1.provider.example")
+        del self.records["1.2.0.192.in-addr.arpa", "PTR"]
+        self.assert_next_step(f"set its reverse DNS name to {HOST}", about="no name")
+
+    def test_doctor_reports_a_missing_mx_record(self) -> None:
+        del self.records["example.org", "MX"]
+        self.records["example.org", "TXT"] = [f"v=spf1 ip4:{ADDRESS} -all"]
+        self.assert_next_step(f"example.org. MX 10 {HOST}.", about="no MX record")
+
+    def test_doctor_warns_if_the_mx_record_points_to_another_host(self) -> None:
+        self.records["example.org", "MX"] = ["10 mx.provider.example"]
+        self.records["example.org", "TXT"] = [f"v=spf1 a:{HOST} -all"]
+        self.assert_next_step(f"MX 10 {HOST}.", about="mx.provider.example", severity=WARNING)
+
+    def test_doctor_reports_a_missing_or_incorrect_spf_record(self) -> None:
+        for texts, about, step, severity in (
+            ([], "no SPF record", '"v=spf1 mx ~all"', WARNING),
+            (["v=spf1 mx -all", "v=spf1 -all"], "2 SPF records", "into one record", RemarkSeverity.ERROR),
+            (["v=spf1 ip4:198.51.100.1 ~all"], "does not permit", f"ip4:{ADDRESS}", RemarkSeverity.ERROR),
+            (["v=spf1 ipv4:1.2.3.4 ~all"], "is invalid", "correct it", RemarkSeverity.ERROR),
+        ):
+            with self.subTest(texts=texts):
+                self.records["example.org", "TXT"] = texts
+                self.assert_next_step(step, about=about, severity=severity)
+
+    def test_doctor_warns_about_a_missing_dmarc_record(self) -> None:
+        del self.records["_dmarc.example.org", "TXT"]
+        self.assert_next_step('_dmarc.example.org. TXT "v=DMARC1', about="no DMARC record", severity=WARNING)
+
+    def test_doctor_reports_an_mta_sts_policy_that_blocks_mail(self) -> None:
+        self.host.policy = "version: STSv1\nmode: enforce\nmx: old.example.org\n"
+        self.assert_next_step(f"mx: {HOST}", about="does not name")
+        self.host.policy = None
+        self.assert_next_step("https://mta-sts.example.org/.well-known/mta-sts.txt", about="cannot be read")
+
+    def test_doctor_warns_about_a_missing_srv_record(self) -> None:
+        del self.records["_imaps._tcp.example.org", "SRV"]
+        step = "sora-admin dns example.org --config /etc/sora.toml"
+        self.assert_next_step(step, about="_imaps._tcp.example.org", severity=WARNING)
+
+    def test_doctor_reports_a_duplicate_or_invalid_dmarc_record(self) -> None:
+        for texts, about, step in (
+            (["v=DMARC1; p=none", "v = DMARC1; p=reject"], "2 DMARC records", "delete all except one"),
+            (["v=DMARC1; p=rejct"], "no valid policy", "p=none"),
+            (["v=DMARC1; adkim=s"], "no valid policy", "p=none"),
+        ):
+            self.records["_dmarc.example.org", "TXT"] = texts
+            self.assert_next_step(step, about=about)
+
+    def test_doctor_warns_if_an_mta_sts_policy_in_testing_mode_has_the_wrong_mx(self) -> None:
+        self.host.policy = "version: STSv1\nmode: testing\nmx: old.example.org\n"
+        self.assert_next_step(f"mx: {HOST}", about="still arrives", severity=WARNING)
+        self.host.policy = "version: STSv1\nmode: none\nmax_age: 1\n"
+        self.assertEqual(self.examine(), [])
+
+    def test_doctor_warns_if_the_mta_sts_policy_lacks_a_required_field(self) -> None:
+        for fields, name in (
+            ("mode: enforce\nmax_age: 1", "version"),
+            ("version: STSv1\nmode: enforced\nmode: enforce\nmax_age: 1", "mode"),
+            ("version: STSv1\r\nmode: enforce\r\nmax_age: 7d", "max_age"),
+        ):
+            self.host.policy = f"{fields}\nmx: {HOST}\n"
+            self.assert_next_step(f"`{name}: ", about="senders ignore", severity=WARNING)
+
+    def test_doctor_warns_about_an_invalid_mta_sts_record(self) -> None:
+        for texts in (["v=STSv1;"], ["v=STSv1; id=2026-12-31"], ["v=STSv1; id=1", "v=STSv1; id=2"]):
+            self.records["_mta-sts.example.org", "TXT"] = texts
+            self.assert_next_step("v=STSv1; id=1", about="not one valid record", severity=WARNING)
+        self.records["_mta-sts.example.org", "TXT"] = ["v=STSv1;more=1; id=2026T;", "other"]
+        self.assertEqual(self.examine(), [])
+
+    def test_doctor_warns_if_postfix_sends_from_an_ipv6_address_without_dns_records(self) -> None:
+        self.service["public_addresses"] = (ip_address(ADDRESS), ip_address("2001:db8::25"))
+        self.assert_next_step("AAAA 2001:db8::25", about="also leaves from", severity=WARNING)
+        self.host.ip_versions = {4}
+        self.assertEqual(self.examine(), [])
+
+    def test_doctor_continues_its_checks_after_a_failed_dns_lookup(self) -> None:
+        del self.records["_imaps._tcp.example.org", "SRV"]
+        for name in ("1.2.0.192.in-addr.arpa", "_dmarc.example.org", HOST):
+            self.failing_names = {name}
+            failure, other = self.examine("dns")
+            self.assertEqual(failure.text, f"DNS: no answer about {name}")
+            self.assertIn("_imaps._tcp", other.text)
+        self.failing_names = {HOST, "example.org"}
+        self.assert_next_step("/etc/resolv.conf", about="no answer")
