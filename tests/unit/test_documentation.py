@@ -258,7 +258,8 @@ class DocumentationTests(unittest.SynchronousTestCase):
     def test_pages_that_programs_and_alerts_name_exist(self) -> None:
         files = [*(ROOT / "src/sora").rglob("*.py"), *(ROOT / "debian").glob("sora.*"), *(ROOT / "etc").rglob("*.*ml")]
         page_name = re.compile(r"\b(?:start|operate|reference|design|develop|adr)/[\w-]+\.md\b")
-        named = {name for file in (*files, ROOT / "Makefile") for name in page_name.findall(file.read_text())}
+        files += [ROOT / "Makefile", *(ROOT / "scripts").glob("*.sh")]
+        named = {name for file in files for name in page_name.findall(file.read_text())}
         self.assertGreater(len(named), 4)
         self.assertEqual({name for name in named if not (ROOT / "docs" / name).exists()}, set())
 

@@ -1,0 +1,31 @@
+#!/bin/sh
+# Builds dist/sora_*.deb for this Debian from dist/sora-*.tar.gz. `make deb` builds that and sets SOURCE_DATE_EPOCH.
+set -e
+
+# The same commit has a higher version on a newer Debian, so that apt installs it after the system's upgrade.
+print_changelog() (
+  . /etc/os-release
+  cat <<END
+sora ($(cat src/sora/VERSION)+deb$VERSION_ID) $VERSION_CODENAME; urgency=medium
+
+  * See operate/upgrade.md for what to do.
+
+ -- $(sed -n 's/^Maintainer: //p' debian/control)  $(date -uRd "@$SOURCE_DATE_EPOCH")
+END
+)
+
+is_version_known() {
+  [ "$(git rev-parse --is-shallow-repository 2>&1)" = false ] || [ -f PKG-INFO ] ||
+    [ -n "$SETUPTOOLS_SCM_PRETEND_VERSION_FOR_SORA" ]
+}
+
+rm -rf build/deb dist/sora_*.deb
+mkdir -p build/deb/sora
+tar -xzf dist/sora-*.tar.gz -C build/deb/sora --strip-components=1
+print_changelog > build/deb/sora/debian/changelog
+(cd build/deb/sora && umask 022 && dpkg-buildpackage --build=binary --no-sign --no-pre-clean)
+mv build/deb/sora_*.deb dist/
+rm -rf build/deb
+ls dist/sora_*.deb
+is_version_known ||
+  echo "warning: without the full git history the version is too low, and apt takes it for a downgrade" >&2
