@@ -93,7 +93,7 @@ site: $(SITE_TOOLS)/.ready  ## build the manual as a site in build/site; fails o
 	$(SITE_TOOLS)/bin/sphinx-build --quiet --fail-on-warning --fresh-env --conf-dir docs/site --doctree-dir build/site-cache docs build/site
 	@echo "open build/site/index.html"
 
-check: venv  ## format, lint, types, import layers, sizes, the webmail's files
+check: venv  ## check format, lint, types, import layers, conventions, the webmail's files and the types in printed JSON
 	$(BIN)/ruff format --check src tests twisted bench docs etc requirements
 	$(BIN)/ruff check src tests twisted bench docs etc requirements
 	$(BIN)/mypy src/sora
