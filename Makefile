@@ -93,16 +93,17 @@ site: $(SITE_TOOLS)/.ready  ## build the manual as a site in build/site; fails o
 	$(SITE_TOOLS)/bin/sphinx-build --quiet --fail-on-warning --fresh-env --conf-dir docs/site --doctree-dir build/site-cache docs build/site
 	@echo "open build/site/index.html"
 
-check: venv  ## check format, lint, types, import layers, conventions, the webmail's files and the types in printed JSON
-	$(BIN)/ruff format --check src tests twisted bench docs etc requirements
-	$(BIN)/ruff check src tests twisted bench docs etc requirements
+check: venv  ## check format, lint, types, import layers, new JavaScript, conventions, the webmail's files and the types in printed JSON
+	$(BIN)/ruff format --check src tests twisted bench docs etc requirements scripts
+	$(BIN)/ruff check src tests twisted bench docs etc requirements scripts
 	$(BIN)/mypy src/sora
 	$(BIN)/lint-imports --config .importlinter
+	$(BIN)/python scripts/check_javascript.py
 	$(TRIAL) tests.unit.test_conventions tests.unit.webmail tests.published.value_types
 
 format: venv  ## format the code
-	$(BIN)/ruff format src tests twisted bench docs etc requirements
-	$(BIN)/ruff check --fix --quiet src tests twisted bench docs etc requirements
+	$(BIN)/ruff format src tests twisted bench docs etc requirements scripts
+	$(BIN)/ruff check --fix --quiet src tests twisted bench docs etc requirements scripts
 
 docs: venv  ## write the generated files: etc/sora.toml, etc/sora.service, docs/reference/
 	$(BIN)/python -m docs.generator
