@@ -35,7 +35,6 @@ class TenantTests(unittest.SynchronousTestCase):
         for _ in range(4):
             counting.count_user_command("t3", "b@example.org", "NOOP")
         # printf a@example.org | openssl dgst -sha256 -hmac secret
-        hashed = next(iter(counting._users.values()))
-        self.assertRegex(hashed, r"\A[0-9a-f]{16}\Z")
+        hashed = "4476d4c9584081ac"
         self.assertEqual(value(tenant_metrics.USER_COMMANDS, "t3", hashed, "NOOP"), 2)
         self.assertEqual(value(tenant_metrics.USER_COMMANDS, "t3", OTHER, "NOOP"), 6)
