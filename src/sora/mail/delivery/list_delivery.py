@@ -21,10 +21,13 @@ from sora.core.errors import AccountMoved, ListWithoutMembers, Rejected, SoraErr
 from sora.core.ids import AccountId
 from sora.mail.delivery.forwards import TARGETS_AT_ONCE, find_holders
 from sora.mail.delivery.list_expansion import (
+    SPAM_OBSTACLE,
     ExpandedForward,
     ExpandedTargets,
     ForwardingServices,
+    ForwardObstacle,
     ListExpansion,
+    ObstacleKind,
 )
 from sora.mail.delivery.message_delivery import RETRY_PERIOD, MessageDelivery
 from sora.mail.filing_decision import (
@@ -34,16 +37,15 @@ from sora.mail.filing_decision import (
     HandledWithoutFiling,
     MessageToSend,
 )
-from sora.mail.filtering.redirects import RETURNED_TEXT
 from sora.mail.filtering.script_facts import is_marked_as_spam, make_remembered_key
 from sora.sieve.actions import RedirectAction
 from sora.storage.interfaces.accounts import AccountStatus, RecipientRow
 from sora.storage.interfaces.forwards import ForwardTarget, MemberCopy
 from sora.storage.interfaces.outbox import DsnOptions, NewOutgoing, OutgoingReason, RememberedKey
 
-_NO_RELAY_TEXT: Final = "no relay is configured"
-_INACTIVE_TEXT: Final = "the account is not active"
-_NO_TARGET_TEXT: Final = "no target takes it"
+_NO_RELAY_OBSTACLE: Final = ForwardObstacle("no relay is configured", ObstacleKind.TEMPORARY)
+_INACTIVE_OBSTACLE: Final = ForwardObstacle("the account is not active", ObstacleKind.TEMPORARY)
+_NO_TARGET_OBSTACLE: Final = ForwardObstacle("no target takes it")
 _ORCPT_MAX: Final = 160
 """Characters of an address that fit into ORCPT, even if all are encoded (RFC 3461 4.2)."""
 _REFUSALS: Final = (Rejected, ListWithoutMembers)
@@ -201,45 +203,50 @@ class ListDelivery:
         if found.is_served and obstacle is None:
             copies = decision.copies if keeps_copy else ()
             return attrs.evolve(decision, copies=copies, reasons=(*decision.reasons, "forwarded"))
-        why = obstacle or _NO_TARGET_TEXT
-        is_spam = self._is_spam or decision.is_spam
-        if not (found.is_served or is_spam):
-            self._refuse_if_unread(forward, why)
-        if not is_spam:
+        return self._keep_unforwarded(forward, obstacle or _NO_TARGET_OBSTACLE, is_served=found.is_served)
+
+    def _keep_unforwarded(
+        self, forward: ExpandedForward, obstacle: ForwardObstacle, *, is_served: bool
+    ) -> FilingDecision:
+        """Return the decision to keep a message that some targets do not get. Raises if nobody would read it."""
+        decision, why = forward.decision, obstacle.text
+        if not (self._is_spam or decision.is_spam):
+            if not is_served:
+                self._refuse_if_unread(forward, obstacle)
             self.log.warn(
                 "a message for {address} is kept, and not forwarded to all targets: {why}",
                 event="not-forwarded",
-                address=row.address,
+                address=forward.owner.recipient.address,
                 why=why,
             )
         return attrs.evolve(decision, reasons=(*decision.reasons, f"not forwarded to all targets: {why}"))
 
-    def _refuse_if_unread(self, forward: ExpandedForward, why: str) -> None:
+    def _refuse_if_unread(self, forward: ExpandedForward, obstacle: ForwardObstacle) -> None:
         """Raise an error for a message that no target takes, unless somebody reads it in the forwarding account."""
         is_redirected = any(one.mail.reason is OutgoingReason.REDIRECT for one in forward.decision.messages_to_send)
-        # The members have had a message that returns.
-        if not forward.forward.is_list or forward.forward.keep_copy or is_redirected or why == RETURNED_TEXT:
+        has_returned = obstacle.kind is ObstacleKind.RETURNED
+        if not forward.forward.is_list or forward.forward.keep_copy or is_redirected or has_returned:
             return
         error = (
             Temporary("the list cannot reach its members now, try again later")
-            if why in (_NO_RELAY_TEXT, _INACTIVE_TEXT)
-            else ListWithoutMembers(f"no member of the list gets the message: {why}")
+            if obstacle.kind is ObstacleKind.TEMPORARY
+            else ListWithoutMembers(f"no member of the list gets the message: {obstacle.text}")
         )
         self.log.warn(
             "a message for the list {address} is refused, because it would reach nobody: {why}",
             event="list-reaches-nobody",
             address=forward.owner.recipient.address,
-            why=why,
+            why=obstacle.text,
         )
         raise error
 
-    def _find_relay_obstacle(self, owner: RecipientRow) -> str | None:
+    def _find_relay_obstacle(self, owner: RecipientRow) -> ForwardObstacle | None:
         """Return why no copy may go to an outside address, or None."""
         if self._is_spam:
-            return "it is spam"
+            return SPAM_OBSTACLE
         if not self._services.rules.has_relay:
-            return _NO_RELAY_TEXT
-        return None if owner.status is AccountStatus.ACTIVE else _INACTIVE_TEXT
+            return _NO_RELAY_OBSTACLE
+        return None if owner.status is AccountStatus.ACTIVE else _INACTIVE_OBSTACLE
 
     def _is_taken_here(self, found: ExpandedTargets) -> bool:
         """Tell whether an account of this database has the message, or will get it."""

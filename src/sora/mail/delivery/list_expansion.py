@@ -5,6 +5,7 @@ later, by `list_delivery.py`.
 """
 
 from collections.abc import Sequence
+from enum import Enum, auto
 from typing import Final
 
 import attrs
@@ -15,7 +16,7 @@ from sora.core.ids import AccountId, PermanentId
 from sora.mail.delivery.forwards import TARGETS_AT_ONCE, ForwardRules, find_holders, locate_holder
 from sora.mail.delivery.message_delivery import MessageDelivery
 from sora.mail.filing_decision import DeliveryTarget, FilingDecision
-from sora.mail.filtering.redirects import RedirectRules
+from sora.mail.filtering.redirects import RedirectRules, has_returned
 from sora.mail.filtering.script_facts import is_marked_as_spam, make_remembered_key
 from sora.mail.filtering.script_outcome import HEADER_READ_MAX
 from sora.sieve.message import ScriptMessage
@@ -24,7 +25,26 @@ from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.interfaces.hand_overs import MemberCells
 from sora.storage.interfaces.outbox import OutgoingQueue
 
-_LOOP_TEXT: Final = "its forward is a loop"
+
+class ObstacleKind(Enum):
+    """What a list answers to the sender if an obstacle keeps the message from all its members."""
+
+    PERMANENT = auto()
+    TEMPORARY = auto()
+    RETURNED = auto()
+    """The list accepts the message, because the members had it before it came back."""
+
+
+@attrs.frozen
+class ForwardObstacle:
+    """Why targets of a forward do not get a message. The text is for people, and decides nothing."""
+
+    text: str
+    kind: ObstacleKind = ObstacleKind.PERMANENT
+
+
+SPAM_OBSTACLE: Final = ForwardObstacle("it is spam")
+_LOOP_OBSTACLE: Final = ForwardObstacle("its forward is a loop")
 
 
 @attrs.frozen
@@ -52,7 +72,7 @@ class ExpandedTargets:
     elsewhere: list[ForwardTarget] = attrs.Factory(list)
     """Accounts and groups that other cells have, or may have."""
     outside: list[str] = attrs.Factory(list)
-    obstacle: str | None = None
+    obstacle: ForwardObstacle | None = None
     """Why some or all targets do not get the message."""
     is_served: bool = False
     """Set by the delivery: whether any target has the message, or has a copy in the queue."""
@@ -114,14 +134,18 @@ class ListExpansion:
             await self.add_targets(forward.targets, targets)
         return ExpandedForward(owner, forward, received, decision, targets)
 
-    def _find_obstacle(self, owner: RecipientRow, decision: FilingDecision, depth: int) -> str | None:
+    def _find_obstacle(self, owner: RecipientRow, decision: FilingDecision, depth: int) -> ForwardObstacle | None:
         """Return why no target may get the message, or None."""
         if depth >= self._services.rules.max_forward_depth:
-            return "it has passed max_forward_depth forwards"
+            return ForwardObstacle("it has passed max_forward_depth forwards")
         if decision.is_spam and not is_marked_as_spam(self.header):
             # The filters of members would not recognise it.
-            return "it is spam"
-        return self._services.redirects.find_loop_reason(self.header, owner.address)
+            return SPAM_OBSTACLE
+        reason = self._services.redirects.find_loop_reason(self.header, owner.address)
+        if reason is None:
+            return None
+        kind = ObstacleKind.RETURNED if has_returned(self.header, owner.address) else ObstacleKind.PERMANENT
+        return ForwardObstacle(reason, kind)
 
     async def _select_spread_groups(self, targets: Sequence[ForwardTarget]) -> list[ForwardTarget]:
         """Return the groups that may have members in other cells."""
@@ -143,7 +167,7 @@ class ListExpansion:
             if target.is_group:
                 continue
             if target.permanent_id in found.path:
-                found.obstacle = _LOOP_TEXT
+                found.obstacle = _LOOP_OBSTACLE
             elif target.account is not None or not target.is_account:
                 to_look_up.append(target)
             else:
@@ -190,7 +214,7 @@ class ListExpansion:
             if holder.is_given_up and target.permanent_id is None:
                 raise AddressPassesOn(describe_undecided_address(target.address))
             if holder.permanent_id in found.path:
-                found.obstacle = _LOOP_TEXT
+                found.obstacle = _LOOP_OBSTACLE
             else:
                 found.here.append(_make_member_target(target.address, holder, found.original_recipient))
         elif target.permanent_id is not None:
@@ -198,7 +222,7 @@ class ListExpansion:
             found.moving.append(target)
         elif holder is not None and (member := await self._identify_holder(target.address)) is not None:
             if member in found.path:
-                found.obstacle = _LOOP_TEXT
+                found.obstacle = _LOOP_OBSTACLE
             else:
                 found.elsewhere.append(ForwardTarget.for_holder(target.address, member))
         else:

@@ -21,7 +21,6 @@ MAX_REDIRECT_HOPS: Final = 5
 """How often a message may be redirected (setting `sieve.max_redirect_hops`)."""
 REDIRECT_RATE_LIMIT: Final = 1_000
 """Messages that an account may redirect in an hour (setting `sieve.redirect_rate_limit`)."""
-RETURNED_TEXT: Final = "the message has already been redirected from this address"
 HOUR: Final = 3600.0
 _SPARE_SLOTS: Final = 8
 """Random slots that `claim_rate_slots` checks beyond the needed ones, before it checks all."""
@@ -38,12 +37,9 @@ class RedirectRules:
 
     def find_loop_reason(self, message: ScriptMessage, recipient: str) -> str | None:
         """Return why a message must not be redirected again, or None if it may be."""
+        if has_returned(message, recipient):
+            return "the message has already been redirected from this address"
         hops = _count_hops(message)
-        if hops and (
-            any(normalize_address(value) == recipient for value in message.get_texts("delivered-to"))
-            or any(_make_catch_all_mark(recipient) in value for value in message.get_texts(HOPS_FIELD))
-        ):
-            return RETURNED_TEXT
         return f"the message has already been redirected {hops} times" if hops >= self.max_redirect_hops else None
 
     async def claim_rate_slots(self, account: AccountId, count: int) -> tuple[RememberedKey, ...] | None:
@@ -103,6 +99,14 @@ def _make_slot_key(slot: int) -> bytes:
 
 def _make_catch_all_mark(address: str) -> str:
     return f"({make_remembered_key('catch-all', address)[:8].hex()})"
+
+
+def has_returned(message: ScriptMessage, recipient: str) -> bool:
+    """Tell whether a message has already been redirected from the address at which it arrives."""
+    return _count_hops(message) > 0 and (
+        any(normalize_address(value) == recipient for value in message.get_texts("delivered-to"))
+        or any(_make_catch_all_mark(recipient) in value for value in message.get_texts(HOPS_FIELD))
+    )
 
 
 def _count_hops(message: ScriptMessage) -> int:
