@@ -19,16 +19,15 @@ from sora.host.checks.examined_service import (
 )
 from sora.host.setup.first_account import run_with_password
 from sora.host.setup.postfix_domains import list_accepted_domains
-from sora.host.setup.self_test import MailTrial, TrialFailed
+from sora.host.setup.self_test import MailTrial, TrialFailed, TrialMailMissing
 from sora.net.dns_client import DnsUnavailable
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus
 
 _FAILURE_STEPS: Final = (
     (r"Relay access denied|User unknown in local|virtual alias table", "run `sora-admin quickstart {domain}`"),
     (r"Connection refused|timed out", "see the findings about ports and the server first"),
-    (r"queue", "`postqueue -p` shows why it waits; if it is not there, a filter of the account may forward it"),
 )
-"""Next steps by what the reason of a failure contains."""
+"""Next steps by the words of Postfix or of the system in a failure."""
 
 
 async def check_mail(service: ExaminedService) -> list[DoctorFinding]:
@@ -50,6 +49,13 @@ async def check_mail(service: ExaminedService) -> list[DoctorFinding]:
             text = f"Postfix does not know {domain}, and refuses its mail"
             findings.append(make_error(text, f"run `sora-admin quickstart {domain}`"))
     return findings
+
+
+def _suggest_step(error: TrialFailed) -> str:
+    if isinstance(error, TrialMailMissing):
+        return "`postqueue -p` shows why it waits; if it is not there, a filter of the account may forward it"
+    steps = (step for pattern, step in _FAILURE_STEPS if re.search(pattern, str(error)))
+    return next(steps, "Postfix's log has the reason: `journalctl --since -10min --grep postfix`")
 
 
 def _list_postfix_domains(service: ExaminedService) -> set[str] | None:
@@ -88,9 +94,7 @@ async def _check_domain(service: ExaminedService, storage: CommandStorage, domai
             await service.run_in_thread(service.host.try_incoming, trial)
             message = await service.run_in_thread(service.host.try_submission, trial)
         except TrialFailed as error:
-            steps = (step for pattern, step in _FAILURE_STEPS if re.search(pattern, str(error)))
-            step = next(steps, "Postfix's log has the reason: `journalctl --since -10min --grep postfix`")
-            findings.append(make_error(str(error), step.format(domain=domain)))
+            findings.append(make_error(str(error), _suggest_step(error).format(domain=domain)))
         else:
             findings.extend(await _check_signature(service, domain, message))
 

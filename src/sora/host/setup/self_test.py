@@ -32,6 +32,10 @@ class TrialFailed(SoraError):
     """A test has failed; the text says why."""
 
 
+class TrialMailMissing(TrialFailed):
+    """A test message was accepted, but has not arrived."""
+
+
 class _OneCertificateContext(ssl.SSLContext):
     """A TLS context that trusts a single certificate and expects the host's public name in it."""
 
@@ -154,7 +158,7 @@ class MailTrial:
                 return False
 
             if not host.wait_until(arrived, seconds):
-                raise TrialFailed(
+                raise TrialMailMissing(
                     f"it was accepted, but did not arrive within {seconds:.0f} s; `postqueue -p` says where it waits"
                 )
         return messages[0]
@@ -166,7 +170,7 @@ def _explain_errors(what: str) -> Iterator[None]:
     try:
         yield
     except TrialFailed as error:
-        raise TrialFailed(f"{what}: {error}") from None
+        raise type(error)(f"{what}: {error}") from None
     except smtplib.SMTPRecipientsRefused as error:
         code, text = next(iter(error.recipients.values()))
         raise TrialFailed(f"{what}: {code} {_decode_text(text)}") from None

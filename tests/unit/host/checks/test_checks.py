@@ -8,7 +8,7 @@ from twisted.internet.defer import fail
 from sora.core.errors import ObjectStoreUnavailable
 from sora.host.checks.host_probe import WaitingMail
 from sora.host.configuration_check import RemarkSeverity
-from sora.host.setup.self_test import TrialFailed
+from sora.host.setup.self_test import TrialFailed, TrialMailMissing
 from sora.host.setup.sender_rewriting import REVERSE_MAP
 from sora.recovery.backup.disks import PlaceDistance
 from sora.storage.interfaces.backups import BackupRecord
@@ -197,7 +197,7 @@ class MailTests(DoctorTestCase):
         self.assert_next_step("sora-admin quickstart example.org", about="Relay access denied")
 
     def test_doctor_reports_an_error_if_its_test_mail_does_not_arrive(self) -> None:
-        self.host.failure = TrialFailed("a mail from outside: not there after 30 s; `postqueue -p` says where it waits")
+        self.host.failure = TrialMailMissing("a mail from outside: not there after 30 s")
         self.assert_next_step("postqueue -p", about="not there after")
 
     def test_doctor_warns_about_a_domain_without_a_postmaster_address(self) -> None:
