@@ -276,11 +276,9 @@ class ConnectionPool:
             connection = self._take_idle()
             if connection is None:
                 break
-            waiting_count = self._requests.popleft()
-            waiting_count.running = self._start_job(waiting_count.job, connection)
-            waiting_count.running.addCallbacks(
-                self._answer_request, self._answer_request, (waiting_count,), {}, (waiting_count,)
-            )
+            request = self._requests.popleft()
+            request.running = self._start_job(request.job, connection)
+            request.running.addCallbacks(self._answer_request, self._answer_request, (request,), {}, (request,))
         if self._running and (self._requests or len(self.connections) < self.settings.min_connections):
             self._open_if_needed()
         if self._idle_deferred is not None and not self.in_use_count and not self._idle_deferred.called:
