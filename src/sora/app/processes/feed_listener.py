@@ -12,7 +12,7 @@ from twisted.internet.interfaces import IDelayedCall
 from sora.aio import Reactor
 from sora.core.events import DESCRIPTIONS_CHANGED, FeedLost, FeedUrgency, MailboxChanged, find_objects_account
 from sora.mail.searching.shared_search_cache import SharedSearchCache
-from sora.storage.postgres.connection.change_page import ChangePage, get_cell_index
+from sora.storage.postgres.connection.change_page import ChangePage, get_entry_index
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.feed.database_feed import PostgresFeed
 
@@ -87,13 +87,13 @@ class SharedFeedListener:
                 b"%d:%d" % (mailbox, modseq) if reader is None else b"%d:%d:%d" % (mailbox, modseq, reader)
             )
             return
-        cell, change = get_cell_index(mailbox), b"%d:%d" % (mailbox, modseq)
+        entry, change = get_entry_index(mailbox), b"%d:%d" % (mailbox, modseq)
         # The process that made the change has told its own clients.
         writer = self._change_page.find_writer_slot(mailbox)
         for slot, send in self._senders.items():
             if slot == writer:
                 continue
-            urgency, is_watched = self._change_page.get_watches(slot, cell)
+            urgency, is_watched = self._change_page.get_watches(slot, entry)
             if is_watched or urgency == _URGENT:
                 send(change)
             elif urgency and not is_about_objects:

@@ -1,12 +1,12 @@
 """The change page: shared memory in which the processes of a node note changes in the database.
 
-Each mailbox has a cell, and so has each account (`core.events.get_account_feed_id`); some share a cell. A cell contains
-a number, and the newest modseq of one mailbox that was written since the number changed.
+Each mailbox has an entry, and so has each account (`core.events.get_account_feed_id`); some share one. An entry
+contains a number, and the newest modseq of one mailbox that was written since the number changed.
 
 When a process learns of a commit, it writes to the page before it tells a client. It writes the modseq or, if the
-change has no modseq or the cell belonged to another mailbox, a new number that was never on the page.
+change has no modseq or the entry belonged to another mailbox, a new number that was never on the page.
 
-A cached answer is valid while its cells have the same numbers as before the query, and no modseq above those in the
+A cached answer is valid while its entries have the same numbers as before the query, and no modseq above those in the
 answer. A process's own changes therefore do not invalidate answers that include them, and neither do repeated
 announcements.
 """
@@ -20,15 +20,15 @@ from collections.abc import Iterable
 from struct import Struct
 from typing import Final
 
-CELLS: Final = 65_536
-"""The number of cells. Mailboxes that share a cell invalidate each other's cached answers."""
+ENTRIES: Final = 65_536
+"""The number of entries. Mailboxes that share an entry invalidate each other's cached answers."""
 _WORDS: Final = 4
-"""Words in a cell: number, mailbox, newest modseq of this mailbox, and the slot of the process that wrote the modseq.
+"""Words in an entry: number, mailbox, newest modseq of this mailbox, and the slot of the process that wrote the modseq.
 
-The first cell contains the number for changes of anything, the time until which the change feed is current, whether the
-feed is connected, and how many processes can watch cells.
+The first entry contains the number for changes of anything, the time until which the change feed is current, whether
+the feed is connected, and how many processes can watch entries.
 """
-_SIZE: Final = 8 * _WORDS * CELLS
+_SIZE: Final = 8 * _WORDS * ENTRIES
 _CURRENT_UNTIL: Final = 1
 _CONNECTED: Final = 2
 _WATCHERS: Final = 3
@@ -51,132 +51,132 @@ class ChangePage:
         """Further memory that all processes of the node share for other purposes."""
         self._lock = descriptor
         if descriptor is None:
-            # Unlike a bytearray, a mapping needs memory only for the cells that are used.
-            memory, self.shared_memory = mmap.mmap(-1, _SIZE + slot * CELLS, mmap.MAP_PRIVATE), bytearray(shared_size)
+            # Unlike a bytearray, a mapping needs memory only for the entries that are used.
+            memory, self.shared_memory = mmap.mmap(-1, _SIZE + slot * ENTRIES, mmap.MAP_PRIVATE), bytearray(shared_size)
         else:
             (watchers,) = _NUMBER.unpack(os.pread(descriptor, _NUMBER.size, _NUMBER.size * _WATCHERS))
-            memory = mmap.mmap(descriptor, _SIZE + watchers * CELLS)
+            memory = mmap.mmap(descriptor, _SIZE + watchers * ENTRIES)
             shared_size = os.fstat(descriptor).st_size - len(memory)
             self.shared_memory = mmap.mmap(descriptor, shared_size, offset=len(memory)) if shared_size else bytearray()
-        self._cells = memoryview(memory)[:_SIZE].cast("q")
+        self._entries = memoryview(memory)[:_SIZE].cast("q")
         self._watched = memoryview(memory)[_SIZE:]
-        """One octet per cell for each process that can watch. The first cell stands for all mailboxes."""
+        """One octet per entry for each process that can watch. The first entry stands for all mailboxes."""
         self._number = secrets.randbits(63)
 
     def read_mark(self, about: Iterable[int]) -> ChangeMark:
         """Return the present numbers for changes of anything, and for some mailboxes and accounts."""
-        cells = self._cells
-        return (cells[0], *[cells[_get_cell_offset(number)] for number in about])
+        entries = self._entries
+        return (entries[0], *[entries[_get_entry_offset(number)] for number in about])
 
     def is_unchanged_since(self, mark: ChangeMark, about: Iterable[tuple[int, int]]) -> bool:
         """Return whether nothing has changed since `mark` beyond the given modseqs of mailboxes and accounts."""
-        cells = self._cells
-        if mark[0] != cells[0]:
+        entries = self._entries
+        if mark[0] != entries[0]:
             return False
         for number, (id, modseq) in zip(mark[1:], about, strict=False):
-            # Inlined `_get_cell_offset`, whose call would take a good part of the time.
-            offset = _WORDS * (id % (CELLS - 1) + 1)
+            # Inlined `_get_entry_offset`, whose call would take a good part of the time.
+            offset = _WORDS * (id % (ENTRIES - 1) + 1)
             # Writers change the number first, so it must be read last.
-            if (cells[offset + 1] == id and cells[offset + 2] > modseq) or cells[offset] != number:
+            if (entries[offset + 1] == id and entries[offset + 2] > modseq) or entries[offset] != number:
                 return False
         return True
 
     def write_modseq(self, mailbox: int, modseq: int) -> None:
         """Note that a mailbox has changed and now has this modseq."""
-        cells, offset = self._cells, _get_cell_offset(mailbox)
-        # A process that reuses the cell for another mailbox clears the mailbox id before it changes the modseq.
-        if cells[offset + 1] == mailbox and cells[offset + 2] >= modseq and cells[offset + 1] == mailbox:
+        entries, offset = self._entries, _get_entry_offset(mailbox)
+        # A process that reuses the entry for another mailbox clears the mailbox id before it changes the modseq.
+        if entries[offset + 1] == mailbox and entries[offset + 2] >= modseq and entries[offset + 1] == mailbox:
             return
         if self._lock is None:
-            self._write_cell(mailbox, modseq, offset)
+            self._write_entry(mailbox, modseq, offset)
             return
         fcntl.lockf(self._lock, fcntl.LOCK_EX, 1, offset)
         try:
-            self._write_cell(mailbox, modseq, offset)
+            self._write_entry(mailbox, modseq, offset)
         finally:
             fcntl.lockf(self._lock, fcntl.LOCK_UN, 1, offset)
 
-    def _write_cell(self, mailbox: int, modseq: int, offset: int) -> None:
-        cells = self._cells
-        if cells[offset + 1] != mailbox:
-            cells[offset] = self._make_number()
-            cells[offset + 1] = 0
-        elif cells[offset + 2] >= modseq:
+    def _write_entry(self, mailbox: int, modseq: int, offset: int) -> None:
+        entries = self._entries
+        if entries[offset + 1] != mailbox:
+            entries[offset] = self._make_number()
+            entries[offset + 1] = 0
+        elif entries[offset + 2] >= modseq:
             return
-        cells[offset + 3] = 0
-        cells[offset + 2] = modseq
-        cells[offset + 1] = mailbox
-        cells[offset + 3] = self._slot
+        entries[offset + 3] = 0
+        entries[offset + 2] = modseq
+        entries[offset + 1] = mailbox
+        entries[offset + 3] = self._slot
 
     def find_modseq(self, mailbox: int) -> int:
-        """Return the newest modseq that was written for a mailbox; 0 if its cell has none."""
-        cells, offset = self._cells, _get_cell_offset(mailbox)
-        # Another mailbox can take the cell between two reads.
-        modseq = cells[offset + 2] if cells[offset + 1] == mailbox else 0
-        return modseq if cells[offset + 1] == mailbox else 0
+        """Return the newest modseq that was written for a mailbox; 0 if its entry has none."""
+        entries, offset = self._entries, _get_entry_offset(mailbox)
+        # Another mailbox can take the entry between two reads.
+        modseq = entries[offset + 2] if entries[offset + 1] == mailbox else 0
+        return modseq if entries[offset + 1] == mailbox else 0
 
     def find_writer_slot(self, mailbox: int) -> int:
         """Return the slot of the process that wrote the newest modseq of a mailbox; 0 if unknown."""
-        offset = _get_cell_offset(mailbox)
-        return self._cells[offset + 3] if self._cells[offset + 1] == mailbox else 0
+        offset = _get_entry_offset(mailbox)
+        return self._entries[offset + 3] if self._entries[offset + 1] == mailbox else 0
 
     def write_change(self, about: Iterable[int]) -> None:
         """Note that mailboxes or accounts have changed in a way that no modseq shows."""
         number = self._make_number()
         for id in about:
-            self._cells[_get_cell_offset(id)] = number
+            self._entries[_get_entry_offset(id)] = number
 
     def write_all_changed(self) -> None:
         """Note that anything may have changed."""
-        self._cells[0] = self._make_number()
+        self._entries[0] = self._make_number()
 
     def set_feed_state(self, *, connected: bool, until: float) -> None:
         """Set whether the change feed is connected, and until when it is current (seconds of the monotonic clock)."""
-        self._cells[_CONNECTED], self._cells[_CURRENT_UNTIL] = connected, int(until * 1_000_000)
+        self._entries[_CONNECTED], self._entries[_CURRENT_UNTIL] = connected, int(until * 1_000_000)
 
     @property
     def is_connected(self) -> bool:
         """Whether the change feed is connected."""
-        return bool(self._cells[_CONNECTED])
+        return bool(self._entries[_CONNECTED])
 
     def is_current(self, now: float) -> bool:
         """Return whether the change feed is current, so that recent changes of other nodes are on the page."""
-        return now * 1_000_000 < self._cells[_CURRENT_UNTIL]
+        return now * 1_000_000 < self._entries[_CURRENT_UNTIL]
 
-    def set_watch(self, cell: int, how: int) -> None:
-        """Set how this process watches the mailboxes of a cell; 0: not at all. Cell 0 stands for all mailboxes."""
-        self._watched[(self._slot - 1) * CELLS + cell] = how
+    def set_watch(self, entry: int, how: int) -> None:
+        """Set how this process watches the mailboxes of an entry; 0: not at all. Entry 0 stands for all mailboxes."""
+        self._watched[(self._slot - 1) * ENTRIES + entry] = how
 
-    def get_watches(self, slot: int, cell: int) -> tuple[int, int]:
-        """Return how the process in a slot watches all mailboxes, and one cell."""
-        row = (slot - 1) * CELLS
-        return self._watched[row], self._watched[row + cell]
+    def get_watches(self, slot: int, entry: int) -> tuple[int, int]:
+        """Return how the process in a slot watches all mailboxes, and one entry."""
+        row = (slot - 1) * ENTRIES
+        return self._watched[row], self._watched[row + entry]
 
     def clear_slot(self, slot: int) -> None:
         """Clear a slot for another process."""
-        self._watched[(slot - 1) * CELLS : slot * CELLS] = bytes(CELLS)
+        self._watched[(slot - 1) * ENTRIES : slot * ENTRIES] = bytes(ENTRIES)
 
     def _make_number(self) -> int:
         self._number = (self._number + 1) % _NUMBERS
         return self._number
 
 
-def get_cell_index(id: int) -> int:
-    """Return the index of the cell of a mailbox or account. Cell 0 stands for everything."""
-    return id % (CELLS - 1) + 1
+def get_entry_index(id: int) -> int:
+    """Return the index of the entry of a mailbox or account. Entry 0 stands for everything."""
+    return id % (ENTRIES - 1) + 1
 
 
-def _get_cell_offset(id: int) -> int:
-    """Return the offset of the cell of a mailbox or account, in words."""
-    return _WORDS * (id % (CELLS - 1) + 1)
+def _get_entry_offset(id: int) -> int:
+    """Return the offset of the entry of a mailbox or account, in words."""
+    return _WORDS * (id % (ENTRIES - 1) + 1)
 
 
 def create_page(room: int = 0, *, watchers: int = 0) -> int:
     """Return the descriptor of a new page for several processes.
 
-    `watchers` is the number of processes that can watch cells, `room` the size of the further shared memory in octets.
+    `watchers` is the number of processes that can watch entries, `room` the size of further shared memory in octets.
     """
-    descriptor = create_memory(_SIZE + watchers * CELLS + room)
+    descriptor = create_memory(_SIZE + watchers * ENTRIES + room)
     os.pwrite(descriptor, _NUMBER.pack(watchers), _NUMBER.size * _WATCHERS)
     return descriptor
 

@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from sora.core.events import FeedUrgency
 from sora.core.ids import MailboxId
-from sora.storage.postgres.connection.change_page import ChangePage, get_cell_index
+from sora.storage.postgres.connection.change_page import ChangePage, get_entry_index
 from sora.storage.postgres.feed.listeners import FeedListeners, Listener, parse_changes
 
 K = TypeVar("K", bound=Hashable)
@@ -22,8 +22,8 @@ class ForwardedFeed(FeedListeners):
     def __init__(self, change_page: ChangePage) -> None:
         super().__init__()
         self._change_page = change_page
-        self._cell_listeners: Counter[int] = Counter()
-        """Numbers of listeners by cell of the change page."""
+        self._entry_listeners: Counter[int] = Counter()
+        """Numbers of listeners by entry of the change page."""
         self._urgencies: Counter[FeedUrgency] = Counter()
 
     async def start(self) -> None:
@@ -43,9 +43,9 @@ class ForwardedFeed(FeedListeners):
         return self._change_page.is_current(time.monotonic())
 
     def subscribe(self, mailbox: MailboxId, listener: Listener) -> Callable[[], None]:
-        cell = get_cell_index(mailbox)
-        self._change_page.set_watch(cell, 1)
-        return _count_listener(self._cell_listeners, cell, super().subscribe(mailbox, listener))
+        entry = get_entry_index(mailbox)
+        self._change_page.set_watch(entry, 1)
+        return _count_listener(self._entry_listeners, entry, super().subscribe(mailbox, listener))
 
     def subscribe_to_all(self, listener: Listener, *, urgency: FeedUrgency = FeedUrgency.AT_ONCE) -> Callable[[], None]:
         cancel = _count_listener(self._urgencies, urgency, super().subscribe_to_all(listener, urgency=urgency))
@@ -71,8 +71,8 @@ class ForwardedFeed(FeedListeners):
         for mailbox, modseq, *reader in parse_changes(payload):
             self.notify(mailbox, modseq, *reader)
             # Watches end only here, so that a listener that changes from all mailboxes to a single one misses nothing.
-            if get_cell_index(mailbox) not in self._cell_listeners:
-                self._change_page.set_watch(get_cell_index(mailbox), 0)
+            if get_entry_index(mailbox) not in self._entry_listeners:
+                self._change_page.set_watch(get_entry_index(mailbox), 0)
         self._change_page.set_watch(0, self._greatest_urgency)
 
 

@@ -11,7 +11,7 @@ from twisted.trial import unittest
 
 from sora.core.events import FeedLost
 from sora.storage.postgres.answer_cache import AnswerCache
-from sora.storage.postgres.connection.change_page import CELLS, ChangePage, create_page
+from sora.storage.postgres.connection.change_page import ENTRIES, ChangePage, create_page
 from sora.storage.postgres.connection.database_client import DatabaseClient
 from sora.storage.postgres.connection.pool import ConnectionPool
 from sora.storage.postgres.connection.settings import DatabaseSettings
@@ -34,11 +34,11 @@ class ChangePageTests(unittest.SynchronousTestCase):
         self.assertNotEqual(self.other.read_mark((8,)), beside)
 
     def test_change_page_keeps_only_the_last_written_modseq_if_two_mailboxes_share_a_slot(self) -> None:
-        same_cell = 7 + CELLS - 1
+        same_entry = 7 + ENTRIES - 1
         self.one.write_modseq(7, 5)
-        self.assertEqual((self.other.find_modseq(7), self.other.find_modseq(same_cell)), (5, 0))
-        self.one.write_modseq(same_cell, 9)
-        self.assertEqual((self.other.find_modseq(7), self.other.find_modseq(same_cell)), (0, 9))
+        self.assertEqual((self.other.find_modseq(7), self.other.find_modseq(same_entry)), (5, 0))
+        self.one.write_modseq(same_entry, 9)
+        self.assertEqual((self.other.find_modseq(7), self.other.find_modseq(same_entry)), (0, 9))
 
     def test_modseq_cache_is_ignored_while_database_notifications_lag(self) -> None:
         is_feed_current = True
@@ -60,7 +60,7 @@ class ChangePageTests(unittest.SynchronousTestCase):
     def test_cached_mailbox_stays_valid_if_its_modseq_matches_the_change_page(self) -> None:
         mark = self.other.read_mark((7, 8))
         self.one.write_modseq(7, 5)
-        # Until a mailbox is named its cell has another number.
+        # Until a mailbox is named its entry has another number.
         self.assertFalse(self.other.is_unchanged_since(mark, ((7, 5), (8, 0))))
         mark = self.other.read_mark((7, 8))
         self.one.write_modseq(7, 6)
@@ -72,7 +72,7 @@ class ChangePageTests(unittest.SynchronousTestCase):
         self.assertFalse(self.other.is_unchanged_since(mark, ((7, 6), (8, 0))))
 
     def test_modseq_cache_never_confuses_two_mailboxes_with_the_same_hash(self) -> None:
-        beside = 7 + CELLS - 1
+        beside = 7 + ENTRIES - 1
         self.one.write_modseq(7, 5)
         mark = self.one.read_mark((7,))
         self.other.write_modseq(7, 9)
@@ -81,13 +81,13 @@ class ChangePageTests(unittest.SynchronousTestCase):
         mark = self.one.read_mark((7,))
         self.other.write_modseq(beside, 3)
         self.assertTrue(self.one.is_unchanged_since(mark, ((7, 9),)))
-        # This modseq was written before, but a reader of the cell must treat it as a change.
+        # This modseq was written before, but a reader of the entry must treat it as a change.
         self.other.write_modseq(7, 9)
         self.assertFalse(self.one.is_unchanged_since(mark, ((7, 9),)))
 
     def test_change_page_does_not_mark_everything_as_changed_when_individual_mailboxes_change(self) -> None:
         everything = self.one.read_mark(())
-        self.one.write_change(range(-CELLS, CELLS))
+        self.one.write_change(range(-ENTRIES, ENTRIES))
         self.one.write_change((2**62, -(2**62)))
         self.assertEqual(self.one.read_mark(()), everything)
 
