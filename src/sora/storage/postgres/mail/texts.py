@@ -1,4 +1,14 @@
-"""The places of headers and search texts in PostgreSQL. `functions/texts.sql` changes them."""
+"""Where the headers and search texts of bodies are. `functions/texts.sql` changes that; see `design/text-packs.md`.
+
+| table           | a row is                                                    |
+|-----------------|-------------------------------------------------------------|
+| `body_texts`    | the texts of a body, while PostgreSQL itself stores them    |
+| `waiting_texts` | a body whose texts wait to be written into a pack           |
+| `text_packs`    | an object with the texts of many bodies of one account      |
+| `packed_texts`  | the pack that has the texts of a body                       |
+
+`OFFSET 0` keeps the planner from merging a subquery into a join, so that each row is looked up by its key.
+"""
 
 # ruff: noqa: S608  the pieces are constants of this file
 
@@ -35,6 +45,9 @@ _PUT_WITHIN: Final = 86_400.0
 _OBJECT: Final = "p.object_key, p.headers_size, p.size, p.headers_hash, p.bodies_hash"
 _BODY_REF: Final = "b.id, b.hash, b.size, b.object_key, b.stored"
 
+# ---------------------------------------------------------------- reading texts
+
+# The UIDs and bodies of messages, in one row for each pack. The row without a pack has bodies that should be in one.
 _LOCATE: Final = f"""
 SELECT g.uids, g.bodies, {_OBJECT}
   FROM (SELECT pack_id, string_agg(uid_octets(uid), '') AS uids, string_agg(int8send(body_id), '') AS bodies
@@ -45,11 +58,30 @@ SELECT g.uids, g.bodies, {_OBJECT}
          GROUP BY pack_id) AS g
   LEFT JOIN LATERAL (SELECT * FROM text_packs WHERE id = g.pack_id OFFSET 0) AS p ON true
 """
+_STORED: Final = OctetStatement("""
+SELECT int8send(b.id) || int4send(b.description) || boolsend(t.complete), b.header, convert_to(t.fields::text, 'UTF8'),
+       convert_to(t.header_text, 'UTF8'), convert_to(t.body_text, 'UTF8'), b.envelope, b.structure, b.body,
+       convert_to(b.preview, 'UTF8')
+  FROM unnest(%(ids)s::bigint[]) AS u (id)
+ CROSS JOIN LATERAL (SELECT * FROM bodies WHERE id = u.id OFFSET 0) AS b
+ CROSS JOIN LATERAL (SELECT * FROM body_texts WHERE body_id = u.id OFFSET 0) AS t
+""")
+_STORED_NUMBERS: Final = Struct(">qi?")
+_OF_MESSAGES: Final = OctetStatement("""
+SELECT uid_octets(m.uid), boolsend(t.complete), convert_to(t.fields::text, 'UTF8'), convert_to(t.header_text, 'UTF8'),
+       convert_to(t.body_text, 'UTF8')
+  FROM messages AS m CROSS JOIN LATERAL (SELECT * FROM body_texts WHERE body_id = m.body_id OFFSET 0) AS t
+ WHERE m.mailbox_id = %(mailbox)s::bigint AND m.uid = ANY (%(uids)s::bigint[])
+""")
 _BODIES: Final = SqlStatement(f"SELECT {_BODY_REF} FROM bodies AS b WHERE b.id = ANY (%(ids)s::bigint[]) ORDER BY b.id")
 _REQUEST_CHECK: Final = SqlStatement(
     "UPDATE text_packs SET needs_check = true WHERE object_key = %(key)s AND NOT needs_check"
 )
+
+# ---------------------------------------------------------------- texts that wait for a pack
+
 _HAS_OLD_GARBAGE: Final = "garbage_since <= now() - make_interval(secs => %(age)s)"
+# Each row says which kinds of work are due, and has one body that is not due yet. There is always a row.
 _WORK: Final = SqlStatement(f"""
 SELECT EXISTS (SELECT FROM waiting_texts WHERE account_id IS NULL),
        coalesce((SELECT min(due_at) <= now() FROM waiting_texts WHERE account_id IS NOT NULL), false),
@@ -63,6 +95,7 @@ SELECT EXISTS (SELECT FROM waiting_texts WHERE account_id IS NULL),
   LEFT JOIN LATERAL (SELECT * FROM bodies WHERE id = w.body_id OFFSET 0) AS b ON true
  ORDER BY w.due_at, w.body_id
 """)
+# Queues a page of the texts that PostgreSQL stores, and returns its last body.
 _QUEUE_STORED: Final = SqlStatement(f"""
 WITH page AS (SELECT body_id FROM body_texts WHERE body_id > %(after)s ORDER BY body_id LIMIT {_STEP}),
 queued AS (
@@ -74,10 +107,12 @@ queued AS (
 )
 SELECT max(body_id) FROM page
 """)
+# A long queue is estimated, because counting would read all of it.
 _COUNT: Final = SqlStatement("""
 SELECT CASE WHEN reltuples > 2000000 THEN reltuples::bigint ELSE (SELECT count(*) FROM waiting_texts) END
   FROM pg_class WHERE oid = 'waiting_texts'::regclass
 """)
+# The waiting bodies of the account that has been due for longest, with the estimated size of their stored texts.
 _DUE_TEXTS: Final = SqlStatement(f"""
 SELECT a.account_id, {_BODY_REF}, b.description,
        (SELECT octet_length(t.body_text) + 3 * octet_length(t.header_text) FROM body_texts AS t WHERE t.body_id = b.id)
@@ -89,43 +124,41 @@ SELECT a.account_id, {_BODY_REF}, b.description,
  CROSS JOIN LATERAL (SELECT * FROM bodies WHERE id = w.body_id OFFSET 0) AS b
  ORDER BY b.id
 """)
-_STORED: Final = OctetStatement("""
-SELECT int8send(b.id) || int4send(b.description) || boolsend(t.complete), b.header, convert_to(t.fields::text, 'UTF8'),
-       convert_to(t.header_text, 'UTF8'), convert_to(t.body_text, 'UTF8'), b.envelope, b.structure, b.body,
-       convert_to(b.preview, 'UTF8')
-  FROM unnest(%(ids)s::bigint[]) AS u (id)
- CROSS JOIN LATERAL (SELECT * FROM bodies WHERE id = u.id OFFSET 0) AS b
- CROSS JOIN LATERAL (SELECT * FROM body_texts WHERE body_id = u.id OFFSET 0) AS t
-""")
-_OF_MESSAGES: Final = OctetStatement("""
-SELECT uid_octets(m.uid), boolsend(t.complete), convert_to(t.fields::text, 'UTF8'), convert_to(t.header_text, 'UTF8'),
-       convert_to(t.body_text, 'UTF8')
-  FROM messages AS m CROSS JOIN LATERAL (SELECT * FROM body_texts WHERE body_id = m.body_id OFFSET 0) AS t
- WHERE m.mailbox_id = %(mailbox)s::bigint AND m.uid = ANY (%(uids)s::bigint[])
-""")
-_STORED_NUMBERS: Final = Struct(">qi?")
 _POSTPONE: Final = SqlStatement("""
 UPDATE waiting_texts SET has_failed = true, due_at = now() + make_interval(secs => %(seconds)s)
  WHERE body_id = ANY (%(ids)s::bigint[])
 """)
+
+# ---------------------------------------------------------------- packs
+
 _PACK: Final = f"""p.id, p.account_id, {_OBJECT},
        ARRAY(SELECT t.body_id FROM packed_texts AS t WHERE t.pack_id = p.id ORDER BY t.body_id)"""
+# The account's newest pack, if it has room for more.
 _SMALL_PACK: Final = SqlStatement(f"""
 SELECT {_PACK} FROM (SELECT * FROM text_packs WHERE account_id = %(account)s ORDER BY id DESC LIMIT 1) AS p
  WHERE p.bodies < %(bodies)s AND p.size < %(octets)s
 """)
 _IS_DUE: Final = "NOT is_item_delayed('text-packs', object_key)"
+# A pack with old garbage, or else one that needs a check.
 _DUE_PACK: Final = SqlStatement(f"""
 SELECT {_PACK}, p.garbage_since IS NOT NULL
   FROM ((SELECT * FROM text_packs WHERE {_HAS_OLD_GARBAGE} AND {_IS_DUE} ORDER BY garbage_since LIMIT 1)
         UNION ALL (SELECT * FROM text_packs WHERE needs_check AND {_IS_DUE} ORDER BY id DESC LIMIT 1) LIMIT 1) AS p
 """)
+_CONFIRM: Final = SqlStatement("UPDATE text_packs SET needs_check = false WHERE id = %(id)s AND object_key = %(key)s")
 _RECORD_PARAMETERS: Final = """
     %(account)s, %(key)s, %(headers_size)s, %(size)s, %(hashes)s, %(bodies)s, %(ids)s, %(versions)s, %(summaries)s,
     %(former)s, %(former_key)s, %(patience)s"""
 _RECORD: Final = BinaryStatement(f"SELECT record_text_pack({_RECORD_PARAMETERS})::text")
 _RECORD_WITH_ATTACHMENTS: Final = BinaryStatement(f"SELECT record_attachment_pack({_RECORD_PARAMETERS})::text")
-_HAS_WAITING_FILES: Final = "b.attachments = 1 AND b.condemned_at IS NULL"
+
+# ---------------------------------------------------------------- texts of attachments
+
+# Values of `bodies.attachments`. It is 0 for a body without files, and NULL if an earlier version has described it.
+_FILES_WAIT: Final = 1
+_FILES_IN_TEXT: Final = 2
+_FILES_WITHOUT_TEXT: Final = 3
+_HAS_WAITING_FILES: Final = f"b.attachments = {_FILES_WAIT} AND b.condemned_at IS NULL"
 _IS_DELAYED: Final = "is_item_delayed('attachments', 'body ' || b.id)"
 _WAITING_ATTACHMENTS: Final = SqlStatement(f"""
 SELECT {_BODY_REF}, find_body_account(b.id), b.summary IS NULL
@@ -138,11 +171,13 @@ _COUNT_ATTACHMENTS: Final = SqlStatement(f"""
 SELECT count(*), count(*) FILTER (WHERE 'body ' || b.id IN (SELECT item FROM stuck_items WHERE job = 'attachments'))
   FROM bodies AS b WHERE {_HAS_WAITING_FILES}
 """)
+# Lets the files of a page of bodies be read again, and returns its last body.
 _QUEUE_ATTACHMENTS: Final = SqlStatement(f"""
 WITH page AS (SELECT id FROM bodies WHERE id > %(after)s ORDER BY id LIMIT {_STEP}),
 queued AS (
-    UPDATE bodies SET attachments = 1 WHERE id = ANY (ARRAY(
-        SELECT id FROM bodies WHERE id = ANY (ARRAY(SELECT id FROM page)) AND coalesce(attachments, 2) >= 2
+    UPDATE bodies SET attachments = {_FILES_WAIT} WHERE id = ANY (ARRAY(
+        SELECT id FROM bodies WHERE id = ANY (ARRAY(SELECT id FROM page))
+           AND (attachments IS NULL OR attachments IN ({_FILES_IN_TEXT}, {_FILES_WITHOUT_TEXT}))
          ORDER BY id FOR NO KEY UPDATE))
 )
 SELECT max(id) FROM page
@@ -150,13 +185,13 @@ SELECT max(id) FROM page
 _RECORD_ATTACHMENTS: Final = BinaryStatement(
     "SELECT record_attachments(%(body)s, %(version)s, convert_from((%(text)s::bytea[])[1], 'UTF8'), %(files)s)::text"
 )
-_SEARCH_TEXT: Final = OctetStatement("""
+# No row: the message has no files with text. NULL: its search text is in a pack.
+_SEARCH_TEXT: Final = OctetStatement(f"""
 SELECT (SELECT convert_to(t.body_text, 'UTF8') FROM body_texts AS t WHERE t.body_id = m.body_id)
   FROM messages AS m
  WHERE m.mailbox_id = %(mailbox)s::bigint AND m.uid = %(uid)s::bigint
-   AND (SELECT b.attachments IN (1, 2) FROM bodies AS b WHERE b.id = m.body_id)
+   AND (SELECT b.attachments IN ({_FILES_WAIT}, {_FILES_IN_TEXT}) FROM bodies AS b WHERE b.id = m.body_id)
 """)
-_CONFIRM: Final = SqlStatement("UPDATE text_packs SET needs_check = false WHERE id = %(id)s AND object_key = %(key)s")
 
 
 def _make_object(row: Sequence[Any]) -> TextPackObject:
@@ -165,7 +200,8 @@ def _make_object(row: Sequence[Any]) -> TextPackObject:
 
 
 def _make_pack(row: Sequence[Any]) -> TextPack:
-    return TextPack(row[0], AccountId(row[1]), _make_object(row[2:7]), row[7])
+    id, account, *stored, bodies = row
+    return TextPack(id, AccountId(account), _make_object(stored), bodies)
 
 
 def _make_stored_texts(row: Sequence[Any]) -> tuple[BodyId, StoredTexts]:
@@ -185,10 +221,8 @@ class PostgresTexts(SqlStore):
     async def locate_texts(self, mailbox: MailboxId, uids: Sequence[int]) -> list[TextGroup]:
         rows = await self._database.fetch(_LOCATE, {"mailbox": mailbox, "uids": format_integers(uids)})
         return [
-            TextGroup(
-                None if row[2] is None else _make_object(row[2:]), read_numbers(row[0], "I"), read_numbers(row[1], "q")
-            )
-            for row in rows
+            TextGroup(None if pack[0] is None else _make_object(pack), read_numbers(found, "I"), read_numbers(ids, "q"))
+            for found, ids, *pack in rows
         ]
 
     @returns_deferred
@@ -237,7 +271,10 @@ class PostgresTexts(SqlStore):
     @returns_deferred
     async def list_due_texts(self, *, limit: int) -> tuple[AccountId, list[WaitingTexts]] | None:
         rows = await self._database.fetch(_DUE_TEXTS, {"limit": limit})
-        waiting = [WaitingTexts(make_body_ref(row[1:6]), stored_size=row[7], version=row[6]) for row in rows]
+        waiting = [
+            WaitingTexts(make_body_ref(tuple(body)), stored_size=size, version=version)
+            for _, *body, version, size in rows
+        ]
         return (AccountId(rows[0][0]), waiting) if rows else None
 
     @returns_deferred
@@ -256,7 +293,10 @@ class PostgresTexts(SqlStore):
     @returns_deferred
     async def find_due_pack(self, *, garbage_age: float) -> tuple[TextPack, bool] | None:
         rows = await self._database.fetch(_DUE_PACK, {"age": float(garbage_age)})
-        return (_make_pack(rows[0]), rows[0][8]) if rows else None
+        if not rows:
+            return None
+        *pack, has_garbage = rows[0]
+        return _make_pack(pack), has_garbage
 
     @returns_deferred
     async def announce_object(self, key: str) -> None:
@@ -297,7 +337,10 @@ class PostgresTexts(SqlStore):
     @returns_deferred
     async def list_waiting_attachments(self, version: int, *, limit: int) -> list[WaitingAttachments]:
         rows = await self._database.fetch(_WAITING_ATTACHMENTS, {"version": version, "limit": limit})
-        return [WaitingAttachments(make_body_ref(row[:5]), AccountId(row[5]), row[6]) for row in rows]
+        return [
+            WaitingAttachments(make_body_ref(tuple(body)), AccountId(account), is_in_database)
+            for *body, account, is_in_database in rows
+        ]
 
     @returns_deferred
     async def count_waiting_attachments(self) -> tuple[int, int]:
