@@ -1,4 +1,16 @@
-"""The cleanup job: deletes bodies that no message uses, from the database and then from the object store.
+"""The cleanup job: the place where deleted mail, deleted accounts and their objects are removed for good.
+
+The principle: each thing is removed only after all that refers to it, and after a wait. An interrupted step may leave
+garbage for the next one, but never a message without its body.
+
+1. Tombstones and deleted accounts go after `cleanup.grace_period`, unless the account is on hold. Until then they can
+   be restored.
+2. A body to which no message, tombstone or outgoing message refers is condemned.
+3. One `cleanup.generation` later it is locked and checked again. If it is still unused, its row is deleted.
+4. Its object is deleted only when the journal has recorded that nothing needs it. The database keeps the key until the
+   object store has confirmed the deletion.
+
+Steps 1 to 3 are `collect_step` in `functions/collection.sql`.
 
 A pack is deleted when all its bodies are unused. If more than half of it is unused, or a part for a long time, the
 remaining bodies are moved into a new pack.

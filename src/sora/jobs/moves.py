@@ -1,4 +1,8 @@
-"""Settles moves between cells whose command has died, and brings back accounts that their new cell has lost."""
+"""Settles moves between cells whose command has died, and brings back accounts that their new cell has lost.
+
+The principle: the move marks in the source decide, as they do for the command. A move whose accounts have `left` is
+only ever finished; any other is undone. A node acts only after the command has fallen silent.
+"""
 
 from collections.abc import Awaitable, Callable
 from typing import Final

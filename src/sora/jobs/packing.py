@@ -1,4 +1,9 @@
-"""Puts small bodies together into packs: newly delivered ones, and those that are left in a mostly unused pack."""
+"""Puts small bodies together into packs: newly delivered ones, and those that are left in a mostly unused pack.
+
+The principle: a body gets its new key only after the new pack is stored. The pack is listed as garbage before it is
+put, and the statement that records its bodies removes it from that list. So a killed process leaves no body without an
+object, and no unknown object. An old pack is only listed for `collect.py`, which deletes it later.
+"""
 
 from collections.abc import Sequence
 from typing import Final

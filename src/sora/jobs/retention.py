@@ -1,4 +1,11 @@
-"""Deletes what has reached its maximum age: messages in mailboxes, and daily records."""
+"""Deletes what has reached its maximum age: messages in mailboxes, and daily records.
+
+The principle: this job removes no message for good. It expunges old messages as a client would, so they can be restored
+until `collect.py` removes their tombstones. A message expires only by a limit that the operator has set, and its age
+counts from its arrival in the mailbox, not from its date. Each expiry is recorded in the audit trail.
+
+Daily records have no such second step: a day that is deleted is gone.
+"""
 
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial

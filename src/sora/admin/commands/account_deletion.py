@@ -1,4 +1,8 @@
-"""The commands of `sora-admin accounts` that delete accounts, restore them, or protect them from deletion."""
+"""The commands of `sora-admin accounts` that delete accounts, restore them, or protect them from deletion.
+
+The principle: no command here removes mail itself. Deleting changes the account's status, and `jobs/collect.py` removes
+the account after the grace period. Purging only ends that period at once, and never for an account on hold.
+"""
 
 import click
 

@@ -1,6 +1,18 @@
-"""The marks that one move has in one cell, and the changes of their state.
+"""The move marks that one move has in one cell, and the changes of their state.
 
-In the source an account is `leaving`, `draining`, `paused` and then `left`; in the target it is `arriving`.
+The principle: at each moment at most one cell accepts changes of an account. Triggers enforce that by the marks
+(`functions/moves.sql`), so a stale route cannot lose mail. The transaction that sets `left` decides the move.
+
+| state       | cell   | changes of the account                     |
+|-------------|--------|--------------------------------------------|
+| `leaving`   | source | work                                       |
+| `draining`  | source | work, but jobs skip the account            |
+| `paused`    | source | are refused, until the pause expires       |
+| `left`      | source | are refused; the rows wait a grace period  |
+| `arriving`  | target | are refused                                |
+| `discarded` | both   | the collector deletes the rows             |
+
+`design/moves.md` has the steps between these states.
 """
 
 # ruff: noqa: S608  the pieces are constants of this folder

@@ -1,4 +1,8 @@
 -- Accounts that move between cells. A transaction in which `sora.is_moving` is on may change any marked account.
+--
+-- The principle: at most one cell accepts changes of an account. A trigger on each moved table locks the account's row and
+-- looks for its row in `move_marks`. `mark_accounts` takes conflicting locks, so a transaction has either ended before
+-- the mark was set, or sees it and fails. `moves/marks.py` has the table of the states.
 
 CREATE OR REPLACE FUNCTION find_mailbox_owner(box bigint) RETURNS bigint LANGUAGE plpgsql STABLE AS $$
 DECLARE
