@@ -121,9 +121,13 @@ class ProcessRoles:
         from sora.app.wiring.server_services import ServerServices
 
         services = self._services = ServerServices(
-            configuration, storage, self._reactor, fork_server=plan.fork_server, search_cache=plan.search_cache
+            configuration,
+            storage,
+            self._reactor,
+            fork_server=plan.fork_server,
+            search_cache=plan.search_cache,
+            wake_uploader=self._wake_uploader,
         )
-        # The jobs come first, because the listeners wake their uploader.
         if RoleName.JOBS in plan.roles:
             from sora.app.wiring.background import BackgroundJobs
 
@@ -143,6 +147,10 @@ class ProcessRoles:
             from sora.app.wiring.api import HttpApiServers
 
             self.apis = HttpApiServers(services, configuration, only=plan.only, sockets=plan.sockets)
+
+    def _wake_uploader(self) -> None:
+        if self.jobs is not None:
+            self.jobs.wake_uploader()
 
     def apply_configuration(self, configuration: Configuration) -> None:
         """Apply the settings that take effect at once. Raises `ConfigurationInvalid`."""

@@ -68,6 +68,15 @@ class RoleTests(unittest.SynchronousTestCase):
         request = BEGIN_COMMAND.make_message({"version": __version__, "configuration": digest, "event": None})
         return aio.start(self.roles.run_operation(request))
 
+    def test_staged_bodies_wake_the_uploader_only_in_a_process_with_jobs(self) -> None:
+        self.start(roles.RoleName.LISTENERS, roles.RoleName.JOBS)
+        [services] = self.arguments["listeners"]
+        self.roles.jobs.wake_uploader = lambda: self.steps.append("wake")
+        services.wake_uploader()
+        self.roles.jobs = None
+        services.wake_uploader()
+        self.assertEqual(self.steps.count("wake"), 1)
+
     def test_roles_share_their_services_and_start_reload_and_stop_with_the_listeners_first(self) -> None:
         self.start(*roles.RoleName)
         self.roles.apply_configuration(self.configuration)

@@ -57,6 +57,7 @@ class BackgroundJobs:
         self._services = services
         self._letsencrypt = services.configuration.active_letsencrypt
         self.mail_jobs = list(make_mail_jobs(services)) if has_mail else []
+        self._uploader = next((job for job in self.mail_jobs if isinstance(job, Uploader)), None)
         self._certificate_jobs = make_certificate_jobs(services, services.configuration)
         self._stopping_jobs: list[Deferred[None]] = []
         """The ends of the jobs whose settings have changed."""
@@ -69,6 +70,11 @@ class BackgroundJobs:
     def _start_job(self, job: BackgroundWorker) -> None:
         job.guard.connect(self._services.store.stuck_items, self._services.storage.objects)
         job.startService()
+
+    def wake_uploader(self) -> None:
+        """Tell the uploader, if it is enabled, that new bodies are staged."""
+        if self._uploader is not None:
+            self._uploader.announce_staged()
 
     def apply_configuration(self, configuration: Configuration) -> None:
         """Apply changed certificate settings; the other jobs keep their settings."""
@@ -130,7 +136,7 @@ def _make_upload_jobs(services: ServerServices, texts: TextReader) -> Iterator[B
     if not configuration.uploader.enabled:
         return
     caches_texts = store.policy.texts.are_packed and texts.has_cache
-    uploader = Uploader(
+    yield Uploader(
         store.bodies,
         storage.objects,
         clock=services.reactor,
@@ -141,8 +147,6 @@ def _make_upload_jobs(services: ServerServices, texts: TextReader) -> Iterator[B
         cache_texts=partial(texts.read_unpacked, keep=True) if caches_texts else None,
         stop_limit=configuration.process.shutdown_timeout,
     )
-    services.wake_uploader = uploader.announce_staged
-    yield uploader
 
 
 def _make_cleanup_jobs(services: ServerServices, watch: WriterWatch) -> Iterator[BackgroundWorker]:

@@ -48,12 +48,13 @@ class ServerServices(ProcessServices):
         *,
         fork_server: socket.socket | None = None,
         search_cache: SharedSearchCache | None = None,
+        wake_uploader: Callable[[], None] = lambda: None,
     ) -> None:
         """`fork_server` starts parsing processes. `search_cache` is shared by all workers."""
         parsing = ParsingPool(reactor, configuration.parsing, fork_server=fork_server)
         super().__init__(configuration, storage, reactor, parsing)
         storage.texts.run_parsing = parsing.run_by_size
-        self.wake_uploader: Callable[[], None] = lambda: None
+        self.wake_uploader = wake_uploader
         """Tells the uploader, if it runs in this process, that new bodies are staged."""
         self._search_cache = search_cache
         if configuration.cleanup.delivery_retention:
