@@ -8,7 +8,7 @@ import attrs
 from sora.config.model import Configuration
 from sora.core.errors import ConfigurationInvalid
 from sora.core.listening import TcpAddress
-from sora.net.listeners import ADDRESS_IN_USE
+from sora.net.listeners import TakenAddressComplaint
 
 
 def parse_ports(words: str) -> dict[str, int]:
@@ -56,9 +56,11 @@ def _is_forbidden(port: int) -> bool:
 
 def explain_taken_port(complaint: str, configuration: Configuration, *, with_demo_account: bool) -> str:
     """Add a remedy to the message that a server's port is in use; `with_demo_account`: `make run` started it."""
+    if not isinstance(complaint, TakenAddressComplaint):
+        return complaint
     for server in configuration.servers.values():
         address = server.listen_address if server.addr else None
-        if isinstance(address, TcpAddress) and complaint == f"cannot listen on {address}: {ADDRESS_IN_USE}":
+        if isinstance(address, TcpAddress) and address == complaint.address:
             free = f"{server.name}={address.port + 1}"
             setting = f"set servers.{server.name}.addr, or start with --ports {free}"
             remedy = f"make run PORTS={free}" if with_demo_account else setting

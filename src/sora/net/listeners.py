@@ -12,7 +12,7 @@ import os
 import socket
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, Self
 
 from twisted.application.service import Service
 from twisted.internet import tcp, unix
@@ -61,7 +61,15 @@ def _find_any_address() -> str:
 # ---------------------------------------------------------------- a socket that listens
 
 
-ADDRESS_IN_USE: Final = "another program listens there"
+class TakenAddressComplaint(str):
+    """The complaint that another program listens on `address`. Its class lets the caller suggest another port."""
+
+    address: Address
+
+    def __new__(cls, address: Address) -> Self:
+        complaint = super().__new__(cls, f"cannot listen on {address}: another program listens there")
+        complaint.address = address
+        return complaint
 
 
 def bind_socket(
@@ -83,6 +91,8 @@ def bind_socket(
         host = address.host or _find_any_address()
         return _bind_tcp(host, address.port, backlog, shared=shared)
     except OSError as error:
+        if error.errno == errno.EADDRINUSE:
+            raise ConfigurationInvalid([TakenAddressComplaint(address)]) from None
         raise ConfigurationInvalid([f"cannot listen on {address}: {_describe_bind_error(address, error)}"]) from None
 
 
@@ -243,8 +253,6 @@ def tune_socket(listening: socket.socket, *, idle: int = KEEPALIVE_IDLE, interva
 
 
 def _describe_bind_error(address: Address, error: OSError) -> str:
-    if error.errno == errno.EADDRINUSE:
-        return ADDRESS_IN_USE
     if isinstance(address, UnixAddress):
         # Either the socket or its missing folder could not be created.
         folder = Path(address.path).parent

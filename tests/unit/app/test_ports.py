@@ -10,6 +10,8 @@ from sora.app import ports
 from sora.app.ports import apply_ports, explain_taken_port, parse_ports
 from sora.config.load import parse_configuration
 from sora.core.errors import ConfigurationInvalid
+from sora.core.listening import TcpAddress
+from sora.net.listeners import TakenAddressComplaint
 from sora.tap import Options
 
 
@@ -35,11 +37,12 @@ class PortsTests(unittest.SynchronousTestCase):
             self.assertIn(f"--ports: {wrong} is not a server name with a port", str(error))
 
     def test_port_in_use_error_suggests_another_port(self) -> None:
-        told = "cannot listen on 127.0.0.1:1143: another program listens there"
+        told = TakenAddressComplaint(TcpAddress("127.0.0.1", 1143))
         configuration = parse_configuration("")
         self.assertEqual(
             explain_taken_port(told, configuration, with_demo_account=True),
-            f"{told}; to use another port: make run PORTS=imap=1144",
+            "cannot listen on 127.0.0.1:1143: another program listens there; "
+            "to use another port: make run PORTS=imap=1144",
         )
         self.assertIn(
             "set servers.imap.addr, or start with --ports",
