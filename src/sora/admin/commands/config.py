@@ -16,7 +16,6 @@ from sora.config.model import Configuration
 from sora.config.servers import ServerSection
 from sora.config.setting import NestedTable, list_settings
 from sora.core.errors import ConfigurationInvalid, ObjectStoreUnavailable, SoraError
-from sora.host.configuration_check import RemarkSeverity, check_configuration
 
 if TYPE_CHECKING:
     from sora.app.command_storage import CommandStorage
@@ -38,6 +37,8 @@ def check(invocation: Invocation, *, connect: bool, as_json: bool) -> None:
 
     Exit code 2 if something is wrong.
     """
+    from sora.host.configuration_check import RemarkSeverity, check_configuration
+
     invocation.explain_config()
     remarks: list[dict[str, str]] = []
     try:
@@ -64,6 +65,8 @@ def check(invocation: Invocation, *, connect: bool, as_json: bool) -> None:
 
 
 def _print_remarks(remarks: list[dict[str, str]], *, as_json: bool) -> None:
+    from sora.host.configuration_check import RemarkSeverity
+
     for remark in remarks:
         if as_json:
             print_json(remark)
@@ -75,6 +78,7 @@ def _print_remarks(remarks: list[dict[str, str]], *, as_json: bool) -> None:
 
 async def _check_stores(storage: "CommandStorage", _: object) -> list[dict[str, str]]:
     from sora.core.errors import NothingKept
+    from sora.host.configuration_check import RemarkSeverity
 
     await storage.store.accounts.list_accounts(limit=1)
     remarks = [("database", text) for text in await storage.list_remarks()]
