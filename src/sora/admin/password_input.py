@@ -15,7 +15,7 @@ from sora.admin.terminal import print_note
 
 if TYPE_CHECKING:
     from sora.auth.new_password import NewPasswordData
-    from sora.config.access import AuthSection
+    from sora.config.auth import AuthSection
 
 SHORT_PASSWORD: Final = 8
 """Shorter passwords cause a warning. NIST SP 800-63B requires at least as many characters."""

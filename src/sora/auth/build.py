@@ -15,7 +15,7 @@ from sora.auth.scram_keys import ProofVerifier
 from sora.auth.shared_login_cache import SharedLoginCache
 from sora.auth.throttle import NO_THROTTLE, FactListener, SignInThrottle, ThrottleRules
 from sora.auth.tokens import TokenVerifier
-from sora.config.access import AuthSection
+from sora.config.auth import AuthSection
 from sora.config.guards import AuthRateLimitSection
 from sora.core.ids import AccountId
 from sora.storage.interfaces.accounts import LoginAccount, SignInStore

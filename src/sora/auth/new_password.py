@@ -2,7 +2,7 @@
 
 import attrs
 
-from sora.config.access import AuthSection
+from sora.config.auth import AuthSection
 from sora.protocols.sasl.passwords import find_problem, find_scram_keys, generate_password, hash_password
 from sora.protocols.sasl.scram import make_stored_keys, parse_keys
 

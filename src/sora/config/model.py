@@ -7,9 +7,9 @@ from pathlib import Path
 
 import attrs
 
-from sora.config.access import AuthSection, LimitsSection, LoggingSection, ParsingSection, ProcessSection, TlsSection
 from sora.config.admin_cli import AdminCliSection
 from sora.config.appearance import AppearanceSection
+from sora.config.auth import AuthSection
 from sora.config.autoconfig import AutoconfigSection
 from sora.config.cells import CellsSection
 from sora.config.cluster import ClusterSection
@@ -20,9 +20,11 @@ from sora.config.kinds import NETWORK, Network, list_of
 from sora.config.letsencrypt import DNS, HTTP, LetsEncryptSection
 from sora.config.locate import TomlKey
 from sora.config.location import locate_state_directory
+from sora.config.log import LoggingSection
 from sora.config.oauth import OAuthSection, SingleSignOnSection
 from sora.config.outgoing import RelayQueueSection, RelaySection, SubmissionSection, WebPushSection
 from sora.config.pools import BackendPoolSection
+from sora.config.process import LimitsSection, ParsingSection, ProcessSection
 from sora.config.servers import AUTOCONFIG, CHALLENGES, METRICS, PROXIES, USER_API, ServerSection
 from sora.config.setting import setting, table, tables
 from sora.config.sharing import MetadataSection, QuotaSection, SharedMailboxesSection
@@ -40,6 +42,7 @@ from sora.config.storage import (
     UploaderSection,
     is_local_host,
 )
+from sora.config.tls import TlsSection
 from sora.core.errors import ConfigurationInvalid
 from sora.core.listening import TcpAddress
 from sora.core.quota import QuotaLimits

@@ -6,7 +6,6 @@ from ipaddress import ip_address
 from typing import Final
 from urllib.parse import urlsplit
 
-from sora.config.access import CertificateFilesSection
 from sora.config.admin_cli import AdminCliSection
 from sora.config.cluster import ClusterSection
 from sora.config.directory import find_directory_mistakes
@@ -17,6 +16,7 @@ from sora.config.pools import apply_default_pool, find_pool_mistakes
 from sora.config.secret import decode_key
 from sora.config.servers import AUTOCONFIG, PROXIES, USER_API, ServerSection
 from sora.config.storage import DatabaseSection, S3Section, is_local_host
+from sora.config.tls import CertificateFilesSection
 from sora.core import rights
 from sora.core.address import parse_account_reference
 from sora.core.errors import AddressInvalid

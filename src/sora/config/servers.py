@@ -7,7 +7,6 @@ from typing import Final
 
 import attrs
 
-from sora.config.access import CertificateFilesSection
 from sora.config.guards import AuthRateLimitSection, ClientFilterSection, RemoteLookupSection
 from sora.config.kinds import (
     BOOLEAN,
@@ -33,6 +32,7 @@ from sora.config.kinds import (
 )
 from sora.config.secret import Secret
 from sora.config.setting import setting, table, tables
+from sora.config.tls import CertificateFilesSection
 from sora.core import limits
 from sora.core.listening import Address, parse_address
 

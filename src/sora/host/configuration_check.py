@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from sora.config.access import CertificateFilesSection
 from sora.config.model import Configuration
 from sora.config.secret import Secret
 from sora.config.servers import MAIL
 from sora.config.storage import is_local_host
+from sora.config.tls import CertificateFilesSection
 from sora.core.errors import ConfigurationInvalid
 from sora.core.listening import UnixAddress
 from sora.core.log_output import LogDestination, parse_log_output

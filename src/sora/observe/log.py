@@ -21,7 +21,7 @@ from twisted.logger import ILogObserver, LogLevel, formatEvent
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from sora.config.access import FACILITIES, LoggingSection
+from sora.config.log import FACILITIES, LoggingSection
 from sora.core.log_output import LogDestination, LogOutput, parse_log_output
 from sora.observe import log_formats
 from sora.observe.log_formats import LogRecord, RecordFormatter

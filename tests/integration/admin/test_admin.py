@@ -10,7 +10,7 @@ from subprocess import CompletedProcess
 from twisted.internet.defer import Deferred
 
 from sora.auth.build import make_authenticator
-from sora.config.access import AuthSection
+from sora.config.auth import AuthSection
 from sora.core.errors import AuthenticationFailed
 from sora.core.quota import QuotaLimits
 from sora.storage.disk.object_store import DirectoryObjectStore

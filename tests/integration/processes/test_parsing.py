@@ -16,7 +16,7 @@ from twisted.trial import unittest
 
 from sora.app.processes import parsing_pool, parsing_process
 from sora.app.processes.parsing_pool import COPY_PIECE_MAX, IDLE_MAX, WAIT_MAX, ParsingPool
-from sora.config.access import ParsingSection
+from sora.config.process import ParsingSection
 from sora.core.errors import Busy, TooCostly
 from sora.core.limits import PARSED_INLINE_MAX
 from sora.mail.filtering.compiled_scripts import compile_outline, compile_source, run_scripts, strip_steps

@@ -7,7 +7,7 @@ import sys
 from twisted.trial import unittest
 
 from sora.admin.password_input import hash_or_generate
-from sora.config.access import AuthSection
+from sora.config.auth import AuthSection
 from sora.protocols.sasl.passwords import hash_password, verify_password
 
 SECTION = AuthSection(bcrypt_cost=4)

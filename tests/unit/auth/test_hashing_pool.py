@@ -15,7 +15,7 @@ from sora.auth.hashing_pool import (
     HashingPriority,
     HashingRequester,
 )
-from sora.config.access import AuthSection
+from sora.config.auth import AuthSection
 from sora.core.errors import Busy
 from sora.protocols.sasl.passwords import hash_password
 from tests.memory.store import MemoryStore

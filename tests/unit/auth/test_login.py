@@ -23,7 +23,7 @@ from sora.auth.shared_login_cache import LIFETIME_MAX, SharedLoginCache, compute
 from sora.auth.sign_in_reception import REFUSAL_TEXT
 from sora.auth.throttle import WAITING_MAX, SignInThrottle, ThrottleRules
 from sora.auth.tokens import TokenIdentity, TokenRefused
-from sora.config.access import AuthSection
+from sora.config.auth import AuthSection
 from sora.core.errors import AuthenticationFailed, Busy, DatabaseUnavailable, IssuerUnavailable
 from sora.core.ids import AccountId
 from sora.core.limits import PASSWORD_MAX

@@ -6,7 +6,7 @@ from pathlib import Path
 from twisted.trial import unittest
 
 from sora.config import host_resources
-from sora.config.access import ProcessSection
+from sora.config.process import ProcessSection
 
 V2 = "30 24 0:26 {shown} /sys/fs/cgroup rw,nosuid - cgroup2 cgroup2 rw,nsdelegate"
 MOUNT = "30 24 0:26 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw"

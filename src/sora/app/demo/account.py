@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from sora.app.demo.messages import HasMessages, store_demo_messages
-from sora.config.access import AuthSection
+from sora.config.auth import AuthSection
 from sora.config.model import Configuration
 from sora.core.errors import AccountExists
 from sora.core.ids import AccountId

@@ -34,7 +34,7 @@ from sora.app.processes.parsing_process import (
     ParsingOutcome,
     ResultUnpickler,
 )
-from sora.config.access import ParsingSection
+from sora.config.process import ParsingSection
 from sora.core.errors import Busy, TooCostly
 from sora.mail.reading.part_reader import is_intricate
 from sora.observe import metrics

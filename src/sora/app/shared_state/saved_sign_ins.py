@@ -12,7 +12,7 @@ from typing import Final
 from twisted.logger import Logger
 
 from sora.auth.shared_login_cache import RECORD_SIZE, SharedLoginCache
-from sora.config.access import AuthSection
+from sora.config.auth import AuthSection
 from sora.storage.disk.file_writing import replace_file
 from sora.storage.postgres.connection.change_page import ChangePage
 

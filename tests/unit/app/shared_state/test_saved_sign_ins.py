@@ -9,7 +9,7 @@ from twisted.trial import unittest
 
 from sora.app.shared_state.saved_sign_ins import FILE_NAME, SavedSignIns
 from sora.auth.shared_login_cache import DIGEST_SIZE, SharedLoginCache, compute_size
-from sora.config.access import AuthSection
+from sora.config.auth import AuthSection
 from sora.storage.postgres.connection.change_page import ChangePage
 
 DIGEST = bytes(range(DIGEST_SIZE))
