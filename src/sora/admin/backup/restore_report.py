@@ -65,12 +65,8 @@ def report_restore(
 
 
 def _print_outcome(result: "BackupRestoreResult", text: str, next_step: str) -> None:
-    from sora.recovery.restore.take_over import LATER_CHANGES
-
-    # The first line names the moment, so it goes without saying that later changes are missing.
-    for part in result.not_restored:
-        if part not in LATER_CHANGES and not part.startswith("changes after "):
-            print_note(f"not restored: {part}")
+    for part in result.surprises:
+        print_note(f"not restored: {part}")
     print_text(
         text + (f", except for what is named above ({len(result.losses):,})" if result.losses else "") + next_step
     )
@@ -83,7 +79,7 @@ def _print_outcome(result: "BackupRestoreResult", text: str, next_step: str) -> 
         print_text(
             f"it has {format_count(accounts, 'account')} and {format_count(messages, 'message')}; no body is missing"
         )
-    if LATER_CHANGES[0] in result.not_restored:
+    if result.has_merged:
         print_text("of later changes, only new mail and new accounts are kept")
     if result.is_verifying:
         print_text("the running server will read all bodies once, and `sora-admin health --detailed` names any damage")

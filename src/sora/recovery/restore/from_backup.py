@@ -56,6 +56,11 @@ class BackupRestoreResult:
     later_messages: int = 0
     """The number of restored messages that are newer than the backup."""
     not_restored: list[str] = attrs.Factory(list)
+    """All that is missing by design."""
+    surprises: list[str] = attrs.Factory(list)
+    """Those parts of `not_restored` that do not follow from the restored moment."""
+    has_merged: bool = False
+    """Whether a later state was searched for further mail and accounts."""
     point: datetime | None = None
     """The moment of the journal's point, if that was loaded in place of the backup."""
     unavailable: list[str] = attrs.Factory(list)

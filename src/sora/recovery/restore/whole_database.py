@@ -43,7 +43,7 @@ from sora.recovery.restore.saved_states import (
     load_state,
 )
 from sora.recovery.restore.state_choice import LATEST, ChosenBackup, StateChoice, load_chosen_state
-from sora.recovery.restore.take_over import LaterMail, TakeOver, open_writer, require_no_writer
+from sora.recovery.restore.take_over import LATER_CHANGES, LaterMail, TakeOver, open_writer, require_no_writer
 from sora.recovery.states import Activity, find_state, is_allowed, list_rehearsal_complaints
 from sora.recovery.storage_check import FIRST_OBJECTS
 from sora.storage.interfaces.account_parts import SECRETS
@@ -383,6 +383,8 @@ class DatabaseRestore:
             list(dict.fromkeys(warnings)),
             since,
             not_restored,
+            surprises=[part for part in not_restored if part not in (later_changes, *LATER_CHANGES)],
+            has_merged=set(LATER_CHANGES) <= set(not_restored),
             point=source.moment if is_point else None,
             unavailable=unavailable,
             contents=await self._ask(database.count_contents),
