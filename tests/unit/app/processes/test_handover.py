@@ -20,7 +20,7 @@ DIGESTS: Final = {
     "handover-1": "fcde4a89d1ff930f",
     "handover-2": "8183321aa438ba82",
     "handover-3": "303f9d3d0da4541b",
-    "handover-4": "fe4dcee7a4afe29a",
+    "handover-4": "10acfb5ebb339a59",
 }
 """The digest of `describe_handover` for each version. That of a released version must not change."""
 
