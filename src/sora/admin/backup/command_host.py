@@ -80,14 +80,19 @@ class CommandHost:
         jobs: int = 4,
         progress: bool | None = None,
         on_report: Callable[[AccountReport], None] = lambda _: None,
+        clear_line: Callable[[], None] = lambda: None,
     ) -> None:
-        """`jobs` is the number of accounts at the same time; for `progress` see `RunProgress`."""
+        """`jobs` is the number of accounts at the same time; for `progress` see `RunProgress`.
+
+        `clear_line` removes what `show` has printed.
+        """
         self.configuration = configuration
         self.reactor = reactor
         self.cells: CellStores | None = None
         """The other cells, once the command has opened its database as one of them."""
         self._closers = closers
         self._show = show
+        self._clear_line = clear_line
         self._jobs = jobs
         self._on_report = on_report
         self._progress = RunProgress(reactor, shown=progress)
@@ -102,6 +107,7 @@ class CommandHost:
         self._show(step, done)
 
     def tell(self, text: str) -> None:
+        self._clear_line()
         print_note(text)
 
     def check_mail_directory(self, *, had_objects: bool) -> list[str]:

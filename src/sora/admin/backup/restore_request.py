@@ -83,7 +83,8 @@ class OpenBackups:
     def make_host(self, configuration: "Configuration | None" = None) -> "CommandHost":
         from sora.admin.backup.command_host import CommandHost
 
-        return CommandHost(configuration or self.configuration, self.reactor, self.closers, self.progress.show_step)
+        show, clear = self.progress.show_step, self.progress.clear_line
+        return CommandHost(configuration or self.configuration, self.reactor, self.closers, show, clear_line=clear)
 
     def make_run(self, chosen: "ChosenBackup") -> "RestoreRun":
         from sora.recovery.restore.from_backup import RestoreRun
