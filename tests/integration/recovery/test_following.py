@@ -8,6 +8,7 @@ from unittest import mock, skipIf
 from twisted.internet import reactor
 from twisted.internet.defer import fail
 
+from sora.admin.backup.command_host import CommandHost
 from sora.core.errors import ObjectStoreUnavailable, StorageFull, Temporary
 from sora.recovery.backup import expiry, follower
 from sora.recovery.backup.follower import BackupFollower, FollowedPlace
@@ -170,6 +171,18 @@ class RestoreFromPlaceTests(FollowingCase):
         await self.lose_database()
         await self.restore(is_own_place=True)
         self.assert_mail("ann inbox old", "ann inbox later")
+
+    async def test_restore_warns_of_a_gap_in_the_place_and_stops_before_it(self) -> None:
+        for subject in ("first", "second", "third"):
+            await self.deliver(subject)
+            await self.follow()
+        await self.copies.delete([sorted((await self.list_copies()).segments.items())[-2][1].key])
+        await self.lose_host()
+        notes: list[str] = []
+        self.patch(CommandHost, "tell", lambda _, text: notes.append(text))
+        await self.restore()
+        self.assertIn("the journal in the place has a gap", notes[0])
+        self.assert_mail("ann inbox old", "ann inbox first")
 
     async def test_restore_on_another_host_is_refused_while_the_server_still_follows(self) -> None:
         await self.follow()

@@ -10,9 +10,11 @@ from twisted.internet.defer import fail, succeed
 from twisted.internet.task import Clock
 
 from sora import aio
+from sora.certificates.vault import VAULT_PREFIX, make_vault_ring
 from sora.core.errors import ObjectStoreUnavailable, StorageFull
-from sora.recovery.backup.copying import SEALED, UNAVAILABLE
+from sora.recovery.backup.copying import SEALED, UNAVAILABLE, ObjectCopier
 from sora.recovery.backup.create import BackupOutcome, run_alone
+from sora.recovery.backup.inventory import NeededContent, NeededObject
 from sora.recovery.backup.repository import BackupRepository
 from sora.recovery.errors import BackupFailed
 from sora.storage.interfaces.leases import LeaseLost
@@ -128,6 +130,13 @@ class CreateTests(MemoryBackupCase):
         self.assertEqual(count_problems(outcome := self.back_up(1)), (0, 0))
         self.assertEqual(self.read_copy(key), b"mail")
         self.assertIn("were replaced (1)", outcome.warnings[0])
+
+    def test_private_key_is_right_only_if_the_secret_of_the_database_opens_it(self) -> None:
+        key, copier = f"{VAULT_PREFIX}one", ObjectCopier(KEY, [], self.reactor)
+        for data, is_right in ((seal_object(make_vault_ring(KEY), key, b"key"), True), (b"key", False)):
+            self.wait(self.objects.put(key, data))
+            reading = self.wait(copier.read_object(self.objects, NeededObject(key, (NeededContent(key),))))
+            self.assertEqual(reading.is_right, is_right)
 
     def test_full_bucket_lets_old_backups_expire(self) -> None:
         self.back_up(0)
