@@ -21,7 +21,7 @@ from sora.storage.interfaces.descriptions import DescriptionStore
 from sora.storage.interfaces.journal import JournalStore
 from sora.storage.interfaces.model import BodyRef
 from sora.storage.interfaces.objects import PackStore
-from sora.storage.packs import find_content_name, find_slot, is_pack_key
+from sora.storage.packs import find_content_name, find_object_key, find_slot, is_pack_key
 from sora.storage.seal import concerns_one_object
 
 PAGE: Final = 1_000
@@ -228,9 +228,7 @@ class StorageCheck:
             after = refs[-1].object_key
             self.counted.bodies += len(refs)
             findings += await self._check_bodies(refs, sizes)
-            for ref in refs:
-                slot = find_slot(ref.object_key)
-                named.add(ref.object_key if slot is None else slot.pack)
+            named.update(find_object_key(ref.object_key) for ref in refs)
         old = [key for key, _, modified in listed if key in sizes and key not in named and modified < before]
         if old and self._journal is not None and find_state(await self._journal.read_record()) in _LACKS_OBJECTS:
             old = []

@@ -105,6 +105,12 @@ def find_slot(key: str) -> PackSlot | None:
     return PackSlot(match[1], int(match[2]), int(match[3]), int(match[4] or 0))
 
 
+def find_object_key(key: str) -> str:
+    """Return the key of the object that has a body: that of its pack, or its own."""
+    slot = find_slot(key)
+    return key if slot is None else slot.pack
+
+
 def find_object_name(key: str) -> str:
     """Return the key of a body's separate object, whether the body is packed or not."""
     if not key.startswith(PACK_PREFIX) or (match := _KEY.fullmatch(key)) is None or match[2] is None:

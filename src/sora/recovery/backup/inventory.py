@@ -22,7 +22,7 @@ from sora.recovery.backup.dump_format import DumpedRows, DumpParser
 from sora.recovery.backup.repository import Backup, BackupRepository
 from sora.recovery.errors import BackupFailed
 from sora.recovery.journal.content import BlockKind, JournalBlock, JournalHeader
-from sora.storage.packs import find_slot
+from sora.storage.packs import find_object_key
 from sora.storage.postgres.connection.settings import DatabaseSettings
 
 OBJECT_COLUMNS: Final = {
@@ -121,12 +121,6 @@ class ObjectInventory:
         objects = self._iterate_objects()
         while page := await aio.run_in_thread(reactor, reactor.getThreadPool(), lambda: list(islice(objects, _PAGE))):
             yield page
-
-
-def find_object_key(content_key: str) -> str:
-    """Return the key of the object that has a content: that of its pack, or its own."""
-    slot = find_slot(content_key)
-    return content_key if slot is None else slot.pack
 
 
 def _read_hash(upload_key: str) -> bytes:

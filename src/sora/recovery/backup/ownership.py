@@ -43,8 +43,8 @@ async def _write_claim(store: ObjectStore, claim: tuple[int, str]) -> None:
     await store.put(OWNER_KEY, f"{claim[0]} {claim[1]}".encode())
 
 
-async def _find_newest_segment(copies: ObjectStore, first: int | None) -> tuple[int, str]:
-    """Return the number and the key of the newest segment, if that is not below `first`; otherwise 0 and no key."""
+async def find_newest_segment(copies: ObjectStore, first: int | None) -> tuple[int, str]:
+    """Return the number and the key of the newest segment from `first` or the newest base on; else 0 and no key."""
     newest = 0, ""
     if first is None:
         first = max((position.number for position in await list_bases(copies)), default=0)
@@ -62,7 +62,7 @@ async def identify_store(stored: ObjectStore, *, anew: bool = False) -> str:
 
 async def claim_place(store: PostgresStore, stored: ObjectStore, copies: ObjectStore) -> None:
     """Make an installation the owner of a place. Its further segments come after all that the place has."""
-    number, key = await _find_newest_segment(copies, None)
+    number, key = await find_newest_segment(copies, None)
     if key and await stored.read_size(key) is None:
         await store.journal.skip_numbers(number)
     await _write_claim(copies, (number, await identify_store(stored)))
@@ -75,7 +75,7 @@ async def check_owner(stored: ObjectStore, copies: ObjectStore, *, first: int | 
         return False
     if own[1] != claim[1]:
         raise PlaceTaken(has_same_token=False)
-    number, key = await _find_newest_segment(copies, first)
+    number, key = await find_newest_segment(copies, first)
     if number > claim[0] and await stored.read_size(key) is None:
         # The object store lets its segments expire earlier than the place does.
         for oldest, _, _ in await stored.list_keys(prefix=LOG_PREFIX, limit=1):

@@ -21,7 +21,7 @@ from sora.recovery.backup.copying import (
     ObjectReading,
     compare_listings,
 )
-from sora.recovery.backup.inventory import ObjectInventory, find_object_key, read_dump, read_present_objects
+from sora.recovery.backup.inventory import ObjectInventory, read_dump, read_present_objects
 from sora.recovery.database import DatabaseContents, count_contents, find_messages
 from sora.recovery.journal.listing import list_bases, list_journal
 from sora.recovery.journal.names import BaseName, SegmentName
@@ -31,6 +31,7 @@ from sora.recovery.restore.saved_states import JournalIncomplete, SavedState
 from sora.recovery.restore.state_choice import ChosenBackup, StateChoice
 from sora.recovery.restore.temporary_database import open_scratch_store
 from sora.storage.interfaces.objects import ObjectStore
+from sora.storage.packs import find_object_key
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.store import PostgresStore
 

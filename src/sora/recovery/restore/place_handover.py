@@ -6,7 +6,7 @@ from typing import Final
 import attrs
 
 from sora.core.errors import Corrupt, SoraError
-from sora.recovery.backup.ownership import PlaceTaken, check_owner, claim_place
+from sora.recovery.backup.ownership import PlaceTaken, check_owner, claim_place, find_newest_segment
 from sora.recovery.errors import BackupFailed
 from sora.recovery.journal.fence import is_writer_alive
 from sora.recovery.journal.listing import JournalListing, list_bases, list_journal
@@ -40,8 +40,8 @@ class PlaceHandover:
         """Return whether the object store lacks the newest segment in the place."""
         if not (bases := await list_bases(self._copies)):
             return False
-        head = (await list_journal(self._copies, first=max(bases).number)).head
-        return head is not None and await self._stored.read_size(head.key) is None
+        _, key = await find_newest_segment(self._copies, max(bases).number)
+        return bool(key) and await self._stored.read_size(key) is None
 
     async def require_no_follower(self) -> None:
         """Refuse while the server of the backups still runs with another object store, as before a move."""
