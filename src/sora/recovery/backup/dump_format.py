@@ -4,9 +4,9 @@ The text has the form in which pg_dump writes these two, and the first backups a
 line is ignored, so nothing in a dump is ever executed.
 """
 
-import io
 import re
 from collections.abc import Iterator, Sequence
+from io import BytesIO
 from typing import Final
 
 import attrs
@@ -33,7 +33,7 @@ class DumpedRows:
         """Yield some columns of each row. Raises `ValueError` if a column is missing."""
         positions = [self.columns.index(name) for name in names]
         last = max(positions)
-        for line in io.BytesIO(self.text):
+        for line in BytesIO(self.text):
             if not line.endswith(b"\n"):
                 return
             fields = line[:-1].split(b"\t", last + 1)

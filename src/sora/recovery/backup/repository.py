@@ -12,13 +12,13 @@ chunks are the same as before, and are not stored again.
 """
 
 import hashlib
-import io
 import json
 import re
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
+from io import BytesIO
 from typing import Any, Final, TypeVar
 
 import attrs
@@ -150,7 +150,7 @@ def read_chunk(read_line: Callable[[], bytes]) -> bytes:
     Whether a line ends a chunk depends only on its content. So two texts that are equal from some line on soon have
     equal chunks.
     """
-    lines, size = io.BytesIO(), 0
+    lines, size = BytesIO(), 0
     while line := read_line():
         size += lines.write(line)
         if size >= CHUNK_MAX or (size >= CHUNK_MIN and zlib.crc32(line) * CHUNK_MEAN < len(line) << 32):
