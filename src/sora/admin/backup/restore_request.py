@@ -1,4 +1,4 @@
-"""What all kinds of `sora-admin restore` share: their options, and the opened place of the backups."""
+"""Holds the common options of `sora-admin restore`, and opens the place of the backups."""
 
 import os
 from collections.abc import Awaitable, Callable

@@ -27,7 +27,7 @@ from sora.storage.interfaces.outbox import OutgoingQueue
 
 
 class ObstacleKind(Enum):
-    """What a list answers to the sender if an obstacle keeps the message from all its members."""
+    """The answer that a list gives the sender if none of its members can get the message."""
 
     PERMANENT = auto()
     TEMPORARY = auto()

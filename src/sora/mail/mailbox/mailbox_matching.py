@@ -16,7 +16,7 @@ _TRASH_NAMES: Final = frozenset(
         *("elementos eliminados", "cestino", "posta eliminata", "lixeira", "prullenbak", "kosz", "корзина"),
     }
 )
-"""What mail programs call a trash that they create beside the one with the special use, in lower case."""
+"""The usual names of trash mailboxes, in lower case. Some mail programs create one without the special use."""
 SUGGESTED_NAMES: Final = 5
 
 

@@ -258,14 +258,14 @@ class BackupRun:
         # Parsing the dump as a restore does shows that it is usable.
         facts = DumpFacts(inventory, is_strict=True)
 
-        def read() -> bytes:
+        def read_dump_chunk() -> bytes:
             nonlocal size
             facts.add_chunk(chunk := reader.read())
             size += len(chunk)
             return chunk
 
         try:
-            dump = await self._write_chunks(read, lambda: self._show("octets of the database", size))
+            dump = await self._write_chunks(read_dump_chunk, lambda: self._show("octets of the database", size))
         finally:
             reader.stop()
         backup = attrs.evolve(backup, dump=dump, size=size, needs_version=facts.needs_version, database=facts.database)

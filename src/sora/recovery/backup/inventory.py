@@ -142,7 +142,7 @@ def _read_binary_rows(data: bytes, columns: list[str], names: Sequence[str]) -> 
 
 
 class DumpFacts:
-    """What a dump says about its database."""
+    """The versions, the keys and the cell of the database in a dump."""
 
     def __init__(self, objects: ObjectInventory | None = None, *, is_strict: bool = False) -> None:
         """`objects` gets the objects of the dump. `is_strict`: refuse rows that a restore would not load."""

@@ -30,7 +30,7 @@ _COPIES_AT_ONCE: Final = 8
 
 @attrs.define
 class CopyTroubles:
-    """What one process could not copy."""
+    """The objects that one process could not copy."""
 
     unreadable: dict[str, NeededObject] = attrs.Factory(dict)
     """Each of these objects fails only one round, so that it holds up no later mail."""

@@ -59,18 +59,18 @@ class BackupSetup:
 
 @attrs.frozen
 class LossEstimate:
-    """What the loss of this host would cost."""
+    """A description of the mail that would be lost with this host."""
 
     sentence: str
     needs_attention: bool
     """Whether something does not work as it is set up. Backups that are missing or on this host may be intended."""
     next_step: str | None
-    """What the operator can improve; None if all is well."""
+    """Advice for the operator; None if all is well."""
 
 
 @attrs.frozen
 class _BackupFacts:
-    """What the database knows of its backups."""
+    """The database's records of its backups."""
 
     now: datetime
     last: BackupRecord | None

@@ -36,7 +36,7 @@ _RECOUNTS_MAX: Final = 5
 
 @attrs.define
 class MailboxOutcome:
-    """What a restore changes in one mailbox."""
+    """The changes of a restore in one mailbox."""
 
     mailbox: str
     """Its name in the saved state."""
@@ -82,7 +82,7 @@ def name_mailbox(mailbox: MailboxRow) -> str:
 
 @attrs.frozen
 class SharedPast:
-    """What the live account had too. In a merge of two timelines, that does not return: it was deleted on purpose."""
+    """The mail that both states had. A merge does not restore it, because the user has deleted it on purpose."""
 
     uids: Mapping[str, int]
     """The account's part of `KnownUids`."""

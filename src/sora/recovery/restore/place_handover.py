@@ -1,4 +1,4 @@
-"""What a restore must settle with the former owner of the place of the backups (`backup/ownership.py`)."""
+"""Lets a restore take the place of the backups over from its former owner (`backup/ownership.py`)."""
 
 from contextlib import suppress
 from typing import Final

@@ -50,7 +50,7 @@ class AccountCommandTests(unittest.SynchronousTestCase):
             self.successResultOf(question) if answer == b"y\n" else self.failureResultOf(question, BackupFailed)
         self.assertEqual(self.out.getvalue(), LINE * 2)
 
-    def test_nobody_is_asked_with_yes_or_without_changes_or_a_terminal(self) -> None:
+    def test_restore_skips_its_question_with_yes_without_changes_and_without_a_terminal(self) -> None:
         self.successResultOf(self.show(yes=True, as_json=True))
         self.successResultOf(self.show(AccountRestoreResult(ANN)))
         self.assertEqual(self.out.getvalue(), "")

@@ -1,1 +1,1 @@
-"""What all method calls share: their runner, context, budget, arguments, errors and blobs."""
+"""The common parts of all method calls: their runner, context, budget, arguments, errors and blobs."""

@@ -50,7 +50,7 @@ RETURNING true
 
 @attrs.frozen
 class FollowingTarget:
-    """What the place of the backups should have."""
+    """The state of the journal that the place of the backups should reach."""
 
     position: str
     """The last segment of the database."""
