@@ -6,11 +6,10 @@ PORTS  ?=
 BIN    := $(VENV)/bin
 # Ends the processes of the tests and deletes their files, however the tests end.
 CONTAINED := $(BIN)/python -m tests.contained
-WARN   := -W error::DeprecationWarning:sora
 # With CI set, Hypothesis draws its examples from fixed seeds and has no time limits.
 SEEDED := env CI=true
-TRIAL  := $(CONTAINED) $(SEEDED) $(BIN)/python $(WARN) -m twisted.trial --temp-directory={logs}
-TESTS  := $(CONTAINED) $(SEEDED) PYTHONWARNINGS=error::DeprecationWarning:sora $(BIN)/python -m tests.run --temp-directory={logs}
+RUNNER := $(SEEDED) PYTHONWARNINGS=error::DeprecationWarning:sora $(BIN)/python -m tests.run --temp-directory={logs}
+TESTS  := $(CONTAINED) $(RUNNER)
 
 .PHONY: help venv build run test test-integration test-openapi check format docs wheel sdist image clean
 
@@ -62,10 +61,14 @@ cluster: venv  ## try a highly available cell on loopback: etcd, Patroni, Seawee
 test: venv  ## run all tests, on all processors (ONLY='tests.unit.protocols.imap ...': some, one after the other)
 	@# Compile once for the many processes of the tests, even if PYTHONDONTWRITEBYTECODE is set.
 	@$(BIN)/python -m compileall -q src twisted tests
-	@exec $(if $(ONLY),$(TRIAL) $(ONLY),$(TESTS))
+	@exec $(TESTS) $(ONLY)
+
+.PHONY: test-pauses
+test-pauses: venv  ## run `make test` while its processes are paused at random (SEED=1, ONLY=)
+	@exec $(CONTAINED) $(BIN)/python -m tests.pauses $(or $(SEED),1) $(RUNNER) $(ONLY)
 
 test-integration: venv  ## run the tests that need PostgreSQL, an object store, sockets and other programs
-	@exec $(if $(ONLY),$(TRIAL) $(ONLY),$(TESTS) tests.integration tests.contract)
+	@exec $(TESTS) $(or $(ONLY),tests.integration tests.contract)
 
 SCHEMATHESIS := $(VENV)/schemathesis
 $(SCHEMATHESIS)/.ready: $(VENV)/.ready
@@ -99,7 +102,7 @@ check: venv  ## check format, lint, types, import layers, new JavaScript, conven
 	$(BIN)/mypy src/sora
 	$(BIN)/lint-imports --config .importlinter
 	$(BIN)/python scripts/check_javascript.py
-	$(TRIAL) tests.unit.test_conventions tests.unit.webmail tests.published.value_types
+	$(TESTS) tests.unit.test_conventions tests.unit.webmail tests.published.value_types
 
 format: venv  ## format the code
 	$(BIN)/ruff format src tests twisted bench docs etc requirements scripts
@@ -156,13 +159,10 @@ bench: venv  ## measure the server beside Dovecot and Cyrus, where installed (BE
 soak: venv  ## run the server at half load for MINUTES=30 and report the growth of memory and other resources
 	$(BIN)/python -m bench --soak $(or $(MINUTES),30) $(BENCH)
 
-# The modules that have tests which `make test` skips, because they take long.
-LONG_MODULES = $(subst /,.,$(basename $(shell grep -rl --include='test_*.py' SKIP_LONG tests | sort)))
-
 .PHONY: test-long
 test-long: venv  ## run each test once that is too slow for `make test`, and `make test-docs`
-	SORA_FAULTS_LONG=1 $(TRIAL) $(LONG_MODULES)
-	@$(MAKE) --no-print-directory test-docs
+	@exec $(TESTS) --long $(ONLY)
+
 .PHONY: system
 system: venv  ## take random steps through the whole system, and compare it with a model (SEEDS='2 23', ARGS=--help)
 	@exec $(CONTAINED) $(BIN)/python -m tests.system $(or $(SEEDS),2 23) $(ARGS)
@@ -177,7 +177,7 @@ faults: venv  ## run the long tests: costly inputs, kills in both layouts, and t
 	$(BIN)/python -m tests.faults.kill --seed $(or $(SEED),1) --kills $(or $(KILLS),1000) --minutes 60
 	$(BIN)/python -m tests.faults.kill --seed $(or $(SEED),1) --kills $(or $(KILLS),200) --minutes 15 --layout embedded
 	$(BIN)/python -m tests.faults.kill --seed $(or $(SEED),1) --kills $(or $(KILLS),200) --minutes 15 --workers 0
-	SORA_FAULTS_LONG=1 $(TRIAL) $(LONG_MODULES)
+	$(TESTS) --long
 	$(BIN)/python -m tests.faults.hostile
 	$(CONTAINED) $(BIN)/python -m tests.system $$(seq $(or $(SEED),1)01 $(or $(SEED),1)20)
 	$(CONTAINED) $(BIN)/python -m tests.cluster.faults --seed $(or $(SEED),1) --minutes $(or $(CLUSTER_MINUTES),15)

@@ -1,7 +1,8 @@
 """Runs tests on all processors: `python -m tests.run --temp-directory DIR [NAME ...]`.
 
-Each of trial's workers gets whole modules, so that the tests of a module share what they need to start only once. The
-output has the time of each module, the slowest tests, and trial's summary.
+Each of trial's workers gets whole modules, so that the tests of a module share what they need to start only once. If
+there are fewer modules than processors, they get classes. The output has the time of each module, the slowest tests,
+and trial's summary.
 """
 
 import argparse
@@ -15,17 +16,21 @@ from typing import Any, Final
 
 from hypothesis import strategies
 from twisted.internet import process, reactor
-from twisted.python.reflect import namedObject
+from twisted.python.reflect import namedObject, qual
 from twisted.trial import reporter
+from twisted.trial._asyncrunner import _iterateTests
 from twisted.trial._dist import worker as trial_worker
 from twisted.trial._dist.distreporter import DistReporter
 from twisted.trial._dist.disttrial import DistTrialRunner
-from twisted.trial.runner import TestLoader, TestSuite
+from twisted.trial.runner import ErrorHolder, TestLoader, TestSuite
+
+from tests.long import is_long_test
 
 SLOW_PACKAGES: Final = ("tests.faults", "tests.integration", "tests.contract", "tests.dialogs", "tests.property")
 """Packages that start first, so that all processors are busy until the end."""
 EXTRA_WORKERS: Final = 3
 """Workers beyond the number of processors, because tests also wait for servers, disks and timeouts."""
+PROCESSORS: Final = len(os.sched_getaffinity(0))
 SLOWEST_COUNT: Final = 15
 WORKER_END_TIMEOUT: Final = 20.0
 """Seconds that workers have to end after the last test. Threads of a failed test may prevent it."""
@@ -65,11 +70,7 @@ class ModuleRunner(DistTrialRunner):
         modules: deque[tuple[str, list[Any]]] | None = self.__dict__.get("modules")
         if modules is None:
             # Trial gives the same iterator to all workers.
-            tests_by_module: dict[str, list[Any]] = {}
-            for test in testCases:
-                tests_by_module.setdefault(type(test).__module__, []).append(test)
-            modules = deque(sorted(tests_by_module.items(), key=lambda item: _make_sort_key(item[0])))
-            self.__dict__["modules"] = modules
+            modules = self.__dict__["modules"] = deque(group_tests(list(testCases)))
         while modules:
             name, tests = modules.popleft()
             start = time.monotonic()
@@ -85,6 +86,15 @@ class ModuleRunner(DistTrialRunner):
         super().writeResults(result)
         self.stream.flush()
         reactor.callLater(WORKER_END_TIMEOUT, _kill_workers)
+
+
+def group_tests(tests: list[Any]) -> list[tuple[str, list[Any]]]:
+    """Return the names and tests of the groups that workers take, in the order in which they start."""
+    is_split = len({type(test).__module__ for test in tests}) < PROCESSORS
+    groups: dict[str, list[Any]] = {}
+    for test in tests:
+        groups.setdefault(qual(type(test)) if is_split else type(test).__module__, []).append(test)
+    return sorted(groups.items(), key=lambda group: _make_sort_key(group[0]))
 
 
 def _kill_workers() -> None:
@@ -103,15 +113,23 @@ def main(arguments: list[str]) -> int:
     trial_worker.namedObject = find_error_class
     parser = argparse.ArgumentParser(prog="python -m tests.run", description="Run tests on all processors.")
     parser.add_argument("--temp-directory", required=True, help="the folder for trial's files")
-    workers = len(os.sched_getaffinity(0)) + EXTRA_WORKERS
-    parser.add_argument("--jobs", type=int, default=workers, help="workers (default: %(default)s)")
+    parser.add_argument("--jobs", type=int, default=PROCESSORS + EXTRA_WORKERS, help="workers (default: %(default)s)")
+    parser.add_argument("--long", action="store_true", help="run the long tests instead of the others")
     parser.add_argument("names", nargs="*", default=["tests"], help="packages, modules, classes or tests (all)")
     options = parser.parse_args(arguments)
     loader = TestLoader()
-    suite = TestSuite([loader.loadByName(name, recurse=True) for name in options.names])
+    named = list(_iterateTests(TestSuite([loader.loadByName(name, recurse=True) for name in options.names])))
+    # A module that cannot be imported is an `ErrorHolder`, which fails in each kind of run.
+    tests = [test for test in named if isinstance(test, ErrorHolder) or is_long_test(test) == options.long]
+    if len(tests) < len(named):
+        other_target = "test" if options.long else "test-long"
+        sys.stdout.write(f"{len(named) - len(tests)} more tests run in `make {other_target}`.\n")
+    if not tests:
+        sys.stdout.write("No test was run.\n")
+        return 1
     runner = ModuleRunner(
         reporter.Reporter,
-        options.jobs,
+        min(options.jobs, len(group_tests(tests))),
         [],
         reactor=reactor,
         stream=sys.stdout,
@@ -119,7 +137,7 @@ def main(arguments: list[str]) -> int:
     )
     # Hypothesis stores its table of Unicode now, while the workers start. Otherwise several of them would compute it.
     reactor.callLater(1, strategies.text().validate)
-    return 0 if runner.run(suite).wasSuccessful() else 1
+    return 0 if runner.run(TestSuite(tests)).wasSuccessful() else 1
 
 
 if __name__ == "__main__":

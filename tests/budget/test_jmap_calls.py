@@ -24,7 +24,8 @@ from sora.servers.jmap.table import CAPABILITIES, METHODS
 from sora.servers.use_cases.caller import SignedInCaller
 from sora.storage.interfaces.model import NewMailbox
 from tests.budget.counting import USER, CountedTests
-from tests.memory.store import MemoryObjects, UncachedBodyReader
+from tests.memory_objects import MemoryObjects
+from tests.uncached_reader import UncachedBodyReader
 from tests.unit.auth.test_login import FakeHashing
 from tests.unit.servers.user_api.user_api_case import UserApiTestCase
 

@@ -13,7 +13,7 @@ from sora.storage.interfaces.model import MailboxByName, NewMailbox, NewMessage
 from tests.budget.counting import MESSAGES, PASSWORD, USER, Client, CountedTests
 from tests.dialogs.connections import TcpClient
 from tests.dialogs.script import make_numbered_message
-from tests.memory.store import MemoryObjects
+from tests.memory_objects import MemoryObjects
 from tests.prepared_body import prepare_body
 
 IDLERS = 8

@@ -16,7 +16,7 @@ from sora.storage.packing import PackingObjectStore
 from sora.storage.packs import PackMove, find_object_name, find_slot, is_pack_key, make_pack_key
 from tests.contract.base import StoreContract
 from tests.contract.mail import message, new_message
-from tests.memory.store import MemoryObjects
+from tests.memory_objects import MemoryObjects
 
 LEASE = 300.0
 

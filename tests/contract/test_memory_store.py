@@ -54,7 +54,9 @@ from tests.contract.thread_links import ThreadLinksContract
 from tests.contract.transactions import TransactionsContract
 from tests.contract.uploads import UploadsContract
 from tests.contract.vacations import VacationsContract
-from tests.memory.store import MemoryObjects, MemoryStore, UncachedBodyReader
+from tests.memory.store import MemoryStore
+from tests.memory_objects import MemoryObjects
+from tests.uncached_reader import UncachedBodyReader
 
 
 class MemoryStoreSetup(StoreContract):

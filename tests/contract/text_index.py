@@ -20,7 +20,8 @@ from sora.mail.searching.searcher import Searcher
 from sora.mail.selected.mailbox_state_cache import MailboxStateCache
 from tests.contract.base import StoreContract
 from tests.contract.mail import message, new_body, new_message
-from tests.memory.store import MemoryObjects, UncachedBodyReader
+from tests.memory_objects import MemoryObjects
+from tests.uncached_reader import UncachedBodyReader
 
 SEGMENT = 16
 LONG = 10**6

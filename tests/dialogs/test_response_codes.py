@@ -10,9 +10,9 @@ from sora.core.errors import BodyUnavailable, Busy, CommitUnknown, Corrupt, Data
 from sora.mail.mailbox.mailboxes import MailboxUseCases
 from sora.storage.interfaces.model import BodyRef
 from tests.dialogs.world import MemoryDialogServer
-from tests.memory.store import UncachedBodyReader
 from tests.property import bytes_kept
 from tests.property.imap_client import ImapClient
+from tests.uncached_reader import UncachedBodyReader
 
 
 class FaultCodeTests(unittest.TestCase):

@@ -57,8 +57,10 @@ from sora.storage.interfaces.model import FetchWant, NewMailbox, NewMessage
 from sora.storage.interfaces.objects import ObjectStore
 from tests.dialogs.connections import MemoryClient, TcpClient
 from tests.dialogs.script import Account, Dialog
-from tests.memory.store import MemoryObjects, MemoryStore, UncachedBodyReader
+from tests.memory.store import MemoryStore
+from tests.memory_objects import MemoryObjects
 from tests.prepared_body import prepare_body
+from tests.uncached_reader import UncachedBodyReader
 
 HOSTNAME = "mx.example.org"
 EPOCH = 1_800_000_000

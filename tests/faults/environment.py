@@ -29,8 +29,6 @@ from tests.integration import database, warm
 from tests.integration.clients.programs import BIN, CHECKOUT, die_with_parent, environment, free_ports
 from tests.system import clock
 
-SKIP_LONG: Final = "" if os.environ.get("SORA_FAULTS_LONG") else "takes long; make test-long runs it"
-"""The reason to skip long tests; empty if `SORA_FAULTS_LONG` is set."""
 PASSWORD: Final = "a secret"
 _START_TIMEOUT: Final = 60.0
 _CHECK_INTERVAL: Final = 0.03

@@ -1,7 +1,7 @@
 """Backups are damaged at random: every undamaged message comes back, and every loss is reported.
 
 Each round stores mail, makes backups of which some are killed or find the disk full, and then removes, cuts or alters
-files of the backup. `SORA_FAULTS_LONG` runs more seeds, and kills real commands.
+files of the backup. The long tests run more seeds, and kill real commands.
 """
 
 import contextlib
@@ -31,11 +31,11 @@ from sora.storage.packing import PackingObjectStore
 from sora.storage.packs import find_slot
 from sora.storage.seal import CHUNK, TAG, compute_sealed_size
 from tests.contract.mail import message, new_message
-from tests.faults.environment import SKIP_LONG
 from tests.integration import warm
 from tests.integration.database import server
 from tests.integration.recovery import test_backup
-from tests.memory.store import MemoryObjects
+from tests.long import long_test
+from tests.memory_objects import MemoryObjects
 
 HEADER = compute_sealed_size(0) - TAG
 BODIES = "SELECT b.object_key, b.size, m.uid FROM bodies AS b JOIN messages AS m ON m.body_id = b.id WHERE b.stored"
@@ -172,10 +172,7 @@ class DamageCase(test_backup.BackupCase):
         # The next backup repairs the repository.
         await self.back_up(await open_repository(create=True))
         repository = await open_repository(create=False)
-        if not SKIP_LONG:
-            self.assertEqual(
-                len(await self.check_restore(repository)), len(server().execute(self.settings.name, BODIES))
-            )
+        self.assertEqual(len(await self.check_restore(repository)), len(server().execute(self.settings.name, BODIES)))
 
 
 class QuickDamageTests(DamageCase):
@@ -186,9 +183,8 @@ class QuickDamageTests(DamageCase):
         await self.run_round(3)
 
 
+@long_test
 class LongDamageTests(DamageCase):
-    skip = SKIP_LONG or None
-
     async def test_killed_backup_command_leaves_a_restorable_backup(self) -> None:
         chance = random.Random(1)
         config = self.directory / "sora.toml"

@@ -2,17 +2,16 @@
 
 from twisted.trial import unittest
 
-from tests.faults.environment import SKIP_LONG
+from tests.long import long_test
 from tests.unit.cluster.network import Faults, Network
 
 BAD = Faults(loss=0.05, twice=0.1, delay=0.1)
 
 
+@long_test
 class ManyNodesTests(unittest.SynchronousTestCase):
     """Clusters that are larger than any real one."""
 
-    if SKIP_LONG:
-        skip = SKIP_LONG
     timeout = 7_200
 
     def test_cluster_of_500_nodes_converges_without_false_failures(self) -> None:

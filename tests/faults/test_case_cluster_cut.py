@@ -19,8 +19,8 @@ from twisted.trial import unittest
 
 from sora.app.control.client import ServerNotRunning, send_control_request
 from sora.core.process_requests import CLUSTER_STATUS, CONNECTIONS_KICK
-from tests.faults.environment import SKIP_LONG
 from tests.faults.network_hosts import NetworkHosts, can_create_hosts
+from tests.long import long_test
 
 CHECKOUT: Final = Path(__file__).resolve().parents[2]
 PORT, BACKEND_PORT = 1143, 1430
@@ -97,11 +97,12 @@ class Client:
         self.socket.close()
 
 
+@long_test
 class ClusterPartitionTests(unittest.TestCase):
     """Five hosts as network namespaces."""
 
-    if SKIP_LONG or not can_create_hosts():
-        skip = SKIP_LONG or "network namespaces need root"
+    if not can_create_hosts():
+        skip = "network namespaces need root"
     timeout = 900
 
     def setUp(self) -> None:

@@ -14,8 +14,8 @@ from pathlib import Path
 from twisted.internet.threads import deferToThread
 
 from tests.faults.dovecot_process import DovecotProcess, explain_missing_dovecot
-from tests.faults.environment import SKIP_LONG
 from tests.integration.admin.test_admin import USER, AdminCase
+from tests.long import long_test
 
 MESSAGES = int(os.environ.get("SORA_DOVECOT_MESSAGES", "5000"))
 MAILBOXES = ("INBOX", "Work", "Work/2026", "Work/2026/Entw&APw-rfe", "&ZeVnLIqe-", "50% off", "Sent Items", "a b")
@@ -48,11 +48,12 @@ def fill(dovecot: DovecotProcess, count: int) -> None:
             client.uid("STORE", "11,12", "+FLAGS", "(\\Deleted)")
 
 
+@long_test
 class DovecotTests(AdminCase):
     """Import from Dovecot and export to it."""
 
     timeout = 1800
-    if why := SKIP_LONG or explain_missing_dovecot():
+    if why := explain_missing_dovecot():
         skip = why
 
     async def run_with_kills(self, *arguments: str, code: int = 0) -> int:

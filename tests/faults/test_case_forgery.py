@@ -1,10 +1,10 @@
 """After quickstart, the real Postfix and Rspamd send and sign only what passes the outgoing gate."""
 
-from tests.faults.environment import SKIP_LONG
 from tests.integration.clients.bare_host import make_isolated_command
 from tests.integration.clients.lab import require_programs
 from tests.integration.clients.programs import BIN, run
 from tests.integration.clients.test_quickstart import LIMIT, BareHostTestCase
+from tests.long import long_test
 
 # The operator has changed the configuration. Rspamd asks no other host, and compiles no patterns.
 SIGNING = r"""
@@ -53,8 +53,8 @@ beyond the limit: 451
 """
 
 
+@long_test
 class ForgeryTests(BareHostTestCase):
-    skip = SKIP_LONG or None
     maxDiff = None
 
     def test_mail_sent_through_postfix_gets_a_dkim_signature_only_if_the_sender_is_verified(self) -> None:

@@ -5,7 +5,6 @@ One test confirms that with a real SIGKILL of a real server.
 """
 
 from typing import Any
-from unittest import skipIf
 
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred
@@ -16,9 +15,10 @@ from sora.core.errors import SoraError
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.schema import migrate
 from sora.storage.postgres.store import PostgresStore
-from tests.faults.environment import SKIP_LONG, ServerEnvironment
+from tests.faults.environment import ServerEnvironment
 from tests.faults.faulty_proxy import HOST, Direction, FaultAction, FaultyProxy, PostgresFraming, ProxyFault
 from tests.integration.database import PORT, server
+from tests.long import long_test
 
 VERSIONS = [delta.version for delta in migrate.load_deltas()]
 RECORD = rb"INSERT INTO schema_version"
@@ -57,7 +57,7 @@ class MigrationTests(unittest.TestCase):
         self.proxy.clear_faults()
 
     # Covers U2 of docs/develop/test-cases.md.
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_schema_migration_resumes_after_an_interruption_before_or_after_any_commit(self) -> None:
         for number, version in enumerate(VERSIONS):
             # Everything of the step is done, but it is not committed.
@@ -93,12 +93,11 @@ class MigrationTests(unittest.TestCase):
             await store.stop()
 
 
+@long_test
 class KilledServerTests(unittest.TestCase):
     """A real server, killed while it migrates."""
 
     timeout = 120
-    if SKIP_LONG:
-        skip = SKIP_LONG
 
     def setUp(self) -> "Deferred[None]":
         self.environment = ServerEnvironment(reactor, workers=0)

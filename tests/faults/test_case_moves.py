@@ -11,11 +11,11 @@ from typing import Final
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
-from tests.faults.environment import SKIP_LONG
 from tests.integration.clients import test_moves
 from tests.integration.clients.moving import TO_DOVECOT, TO_SORA, MovingTests
 from tests.integration.clients.working import Reader, Sender
 from tests.integration.serving import ANNA, in_thread
+from tests.long import long_test
 
 ENCRYPTION: Final = """
 mail_plugins = zlib mail_crypt
@@ -29,14 +29,13 @@ plugin {{
 ROUNDS = int(os.environ.get("SORA_MOVES", "3"))
 
 
+@long_test
 class CopiedMoveTests(test_moves.LiveMoveTests):
     """Dovecot stores mail in its own format, mdbox."""
 
     mail = "mdbox:~/mdbox"
     # The Maildir copies must use the same mailbox names.
     more = "namespace inbox {\n  inbox = yes\n  separator = /\n}\n"
-    if SKIP_LONG:
-        skip = SKIP_LONG
 
     async def test_move_back_without_the_record_is_refused_until_the_mail_of_dovecot_is_set_aside(self) -> None:
         sender, reader = await self.start_workers()
@@ -53,11 +52,9 @@ class CopiedMoveTests(test_moves.LiveMoveTests):
         await self.assert_nothing_lost(sender, reader)
 
 
+@long_test
 class EncryptedMoveTests(test_moves.LiveMoveTests):
     """Dovecot encrypts and compresses mail, and only Dovecot has the key."""
-
-    if SKIP_LONG:
-        skip = SKIP_LONG
 
     async def _set_up(self) -> None:
         made = TemporaryDirectory()
@@ -76,12 +73,11 @@ class EncryptedMoveTests(test_moves.LiveMoveTests):
         self.assertEqual({file.read_bytes()[:7] for file in files}, {b"CRYPTED"})
 
 
+@long_test
 class KilledMoveTests(MovingTests):
     """Repeated migrations to sora and back."""
 
     timeout = 3600
-    if SKIP_LONG:
-        skip = SKIP_LONG
 
     async def _migrate_until_timeout(self, options: tuple[str, ...], limit: float) -> int | None:
         code: int | None = await in_thread(partial(self.migrate, *options, limit=limit))

@@ -16,8 +16,8 @@ from typing import ClassVar
 
 from twisted.trial import unittest
 
-from tests.faults.environment import SKIP_LONG
 from tests.integration.clients.lab import Account, Lab
+from tests.long import long_test
 
 SCRIPT = 'redirect "elsewhere@example.net";'
 STEPS = ("connected", "MAIL", "RCPT", "DATA", "content", "answered")
@@ -110,10 +110,9 @@ def try_delivery(lab: Lab, account: Account, subject: str) -> bool:
     return False
 
 
+@long_test
 class RelayTests(unittest.SynchronousTestCase):
     timeout: ClassVar = 900
-    if SKIP_LONG:
-        skip = SKIP_LONG
 
     def test_killing_the_server_while_it_relays_a_sieve_redirect_never_loses_the_message(self) -> None:
         dead = threading.Event()

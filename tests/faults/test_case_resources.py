@@ -20,8 +20,9 @@ from twisted.trial import unittest
 from sora import aio
 from tests.faults import clients
 from tests.faults.clients import NoAnswer
-from tests.faults.environment import PASSWORD, SKIP_LONG, Layout
+from tests.faults.environment import PASSWORD, Layout
 from tests.faults.kill import USERS, KillRun
+from tests.long import long_test
 
 DISK = "200m"
 MEMORY_SHORTAGES = ((16 << 20, 24 << 20), (1 << 20, 1 << 20), (20 << 20, 6 << 20), (0, 60_000), (40 << 20, 10 << 20))
@@ -30,12 +31,11 @@ RECOVERY_TIMEOUT = 35.0
 """Seconds. PostgreSQL exits without space for its log, and is restarted within half a minute."""
 
 
+@long_test
 class FullDiskTests(unittest.TestCase):
     """The state directory, with PostgreSQL and the bodies, on a small disk of its own."""
 
     timeout = 240
-    if SKIP_LONG:
-        skip = SKIP_LONG
 
     def setUp(self) -> None:
         self.disk = Path(tempfile.mkdtemp(prefix="sora-faults-disk-"))
@@ -91,12 +91,11 @@ class FullDiskTests(unittest.TestCase):
         await run.load.stop()
 
 
+@long_test
 class NoDescriptorsTests(unittest.TestCase):
     """A server that may open few files, and more clients than that."""
 
     timeout = 120
-    if SKIP_LONG:
-        skip = SKIP_LONG
 
     # Covers D12 of docs/develop/test-cases.md.
     async def test_server_keeps_its_sessions_when_it_runs_out_of_file_descriptors(self) -> None:
@@ -132,12 +131,11 @@ class NoDescriptorsTests(unittest.TestCase):
             crowd.append(await clients.open_lmtp(reactor, run.environment.lmtp_port))
 
 
+@long_test
 class NoMemoryTests(unittest.TestCase):
     """A server whose memory is limited, and several large APPENDs at once."""
 
     timeout = 240
-    if SKIP_LONG:
-        skip = SKIP_LONG
 
     # Covers D12 of docs/develop/test-cases.md.
     async def test_server_that_runs_out_of_memory_loses_no_acknowledged_mail(self) -> None:
@@ -177,12 +175,11 @@ class NoMemoryTests(unittest.TestCase):
         return 0 if answer.ok else 1
 
 
+@long_test
 class ClockTests(unittest.TestCase):
     """A server whose clock is set while it works."""
 
     timeout = 240
-    if SKIP_LONG:
-        skip = SKIP_LONG
 
     async def test_jumps_of_the_system_clock_delay_no_request_and_lose_no_mail(self) -> None:
         await self.run_with_clock_jumps(Layout.OWN)

@@ -7,16 +7,17 @@ from twisted.internet import reactor
 
 from sora import aio
 from sora.embedded import status as cluster
-from tests.faults.environment import SKIP_LONG
 from tests.integration.embedded.embedded_states import SKIP, OwnerProcess, run
 from tests.integration.embedded.embedded_versions import VersionTests
+from tests.long import long_test
 
 
+@long_test
 class KilledUpgradeTests(VersionTests):
     """The kill between the last steps is in `tests/integration/embedded/test_embedded_versions.py`."""
 
-    if SKIP_LONG or SKIP:
-        skip = SKIP_LONG or SKIP
+    if SKIP:
+        skip = SKIP
 
     def test_major_upgrade_of_embedded_postgresql_survives_a_kill_at_any_step(self) -> Any:
         return run(self._kill_at_each_step())

@@ -9,7 +9,7 @@ from twisted.trial import unittest
 
 from sora import aio
 from tests.faults import kill
-from tests.faults.environment import SKIP_LONG, Layout
+from tests.faults.environment import Layout
 from tests.faults.faulty_proxy import HOST, FaultAction, FaultyProxy, RandomProxyFaults
 from tests.faults.kill import KillRun
 from tests.faults.kill_points import (
@@ -21,6 +21,7 @@ from tests.faults.kill_points import (
     KillPlan,
     draw_plan,
 )
+from tests.long import long_test
 
 FAULT_COUNT = 10
 """The number of connections with a fault after which the accounts are checked."""
@@ -57,9 +58,8 @@ class KillTests(unittest.TestCase):
         self.assertEqual(sorted(run.summary.reached_points), sorted(TESTED_POINTS), run.summary.missed_points)
 
     # Covers P8 of docs/develop/test-cases.md.
+    @long_test
     async def test_worker_that_is_killed_is_replaced_and_the_server_goes_on(self) -> None:
-        if SKIP_LONG:
-            raise unittest.SkipTest(SKIP_LONG)
         run = KillRun(reactor, seed=42, layout=Layout.OWN, workers=2, check_interval=100)
         await self.run_kills(
             run, [KillPlan(0, "worker", "acknowledged", 0.2, 0), KillPlan(1, "parent", "at random", 0.2, 0)]
@@ -96,9 +96,8 @@ class KillTests(unittest.TestCase):
         return sum(fault.happened.is_done for proxy in proxies for fault in proxy.faults)
 
     # Covers D4 of docs/develop/test-cases.md.
+    @long_test
     async def test_loss_of_a_node_and_its_disk_loses_no_acknowledged_mail(self) -> None:
-        if SKIP_LONG:
-            raise unittest.SkipTest(SKIP_LONG)
         run = KillRun(reactor, seed=43, layout=Layout.OWN, workers=0)
         self.addCleanup(lambda: aio.start(run.stop()))
         await run.start()

@@ -1,9 +1,9 @@
 """A host that quickstart has set up is backed up, and `restore --new-host` brings it back on an empty one."""
 
-from tests.faults.environment import SKIP_LONG
 from tests.integration.clients.bare_host import make_isolated_command
 from tests.integration.clients.programs import BIN, run
 from tests.integration.clients.test_quickstart import LIMIT, BareHostTestCase
+from tests.long import long_test
 
 # Both hosts lack systemd, so quickstart and the restore end with 75, and the scripts start the server.
 COMMON = """
@@ -59,9 +59,8 @@ wait $server
 """
 
 
+@long_test
 class NewHostTests(BareHostTestCase):
-    skip = SKIP_LONG or None
-
     def run_host(self, name: str, script: str) -> str:
         (self.folder / name).mkdir()
         host = make_isolated_command(self.folder / name, "sh", "-c", COMMON + script)

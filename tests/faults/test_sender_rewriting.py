@@ -2,11 +2,11 @@
 
 import sys
 
-from tests.faults.environment import SKIP_LONG
 from tests.integration.clients.bare_host import make_isolated_command
 from tests.integration.clients.lab import require_programs
 from tests.integration.clients.programs import BIN, run
 from tests.integration.clients.test_quickstart import LIMIT, BareHostTestCase
+from tests.long import long_test
 
 EXCHANGE = """
 import smtplib, socket
@@ -70,9 +70,8 @@ trap - EXIT
 """
 
 
+@long_test
 class SenderRewritingTests(BareHostTestCase):
-    skip = SKIP_LONG or None
-
     def test_bounce_of_forwarded_mail_reaches_the_original_sender_through_srs(self) -> None:
         require_programs(("postsrsd",))
         variables = (f"BIN={BIN}", f"PYTHON={sys.executable}", f"EXCHANGE={EXCHANGE}")

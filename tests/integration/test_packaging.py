@@ -9,11 +9,10 @@ import sys
 import tempfile
 import zipfile
 from pathlib import Path
-from unittest import skipIf
 
 from twisted.trial import unittest
 
-from tests.faults.environment import SKIP_LONG
+from tests.long import long_test
 
 ROOT = Path(__file__).resolve().parents[2]
 SOURCES = (
@@ -71,8 +70,7 @@ def _pack() -> Path:
             shutil.copytree(ROOT / name, copy / name, ignore=unwanted)
         else:
             shutil.copy(ROOT / name, copy / name)
-    # The optional compiled module takes most of the time, and only the long test depends on it.
-    run_python(*BUILD, "--outdir", "dist", cwd=copy, **({"CC": "none"} if SKIP_LONG else {}))
+    run_python(*BUILD, "--outdir", "dist", cwd=copy)
     return copy
 
 
@@ -110,7 +108,7 @@ class WheelTests(unittest.SynchronousTestCase):
         self.assertTrue(compiled <= {"sora/core/_octets.abi3.so"}, compiled)
         self.assertEqual("none-any" in self.wheel.name, not compiled)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     def test_checkout_and_sdist_build_the_same_wheel(self) -> None:
         run_python(*BUILD, "--wheel", "--outdir", "again", cwd=self.copy)
         self.assertEqual((self.copy / "again" / self.wheel.name).read_bytes(), self.wheel.read_bytes())

@@ -1,15 +1,13 @@
 """The complete store in memory, with an object store and a body reader. It loses everything when the process ends."""
 
-from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection
 from typing import TypeVar
 
-from blake3 import blake3
 from twisted.internet.interfaces import IReactorTime
 
 from sora.aio import returns_deferred
-from sora.core.errors import BodyMissing, BodyUnavailable, Corrupt, ObjectStoreUnavailable, SoraError
 from sora.core.events import FeedLost, FeedUrgency
-from sora.core.ids import BodyId, MailboxId
+from sora.core.ids import MailboxId
 from sora.core.quota import NO_LIMITS, QuotaLimits
 from sora.storage.interfaces.accounts import AccountChangeScope, AccountStore
 from sora.storage.interfaces.administrators import AdministratorStore
@@ -41,7 +39,6 @@ from sora.storage.interfaces.mail_store import (
 )
 from sora.storage.interfaces.mailbox_events import MailboxEventStore
 from sora.storage.interfaces.masters import MasterStore
-from sora.storage.interfaces.model import BodyRef, LocatedMessages
 from sora.storage.interfaces.object_changes import ObjectChangeLog
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.interfaces.outbox import OutgoingQueue
@@ -91,7 +88,7 @@ from tests.memory.second_factors import MemorySecondFactors
 from tests.memory.sessions import MemorySessions
 from tests.memory.sharing import MemoryGrants
 from tests.memory.single_sign_on import MemorySingleSignOn
-from tests.memory.state import Listener, MemoryState, returns_fired_deferred
+from tests.memory.state import Listener, MemoryState
 from tests.memory.stuck_items import MemoryStuckItems
 from tests.memory.submissions import MemorySubmissions
 from tests.memory.text_index import MemoryTextIndexes
@@ -99,6 +96,8 @@ from tests.memory.thread_links import MemoryThreadLinks
 from tests.memory.undo import make_transaction, undo_account_changes
 from tests.memory.uploads import MemoryUploads
 from tests.memory.vacations import MemoryVacations
+from tests.memory_objects import MemoryObjects
+from tests.uncached_reader import UncachedBodyReader
 
 T = TypeVar("T")
 
@@ -200,96 +199,6 @@ class MemoryStore:
         for listeners in list(self.state.listeners.values()):
             for listener in list(listeners):
                 listener(FeedLost())
-
-
-class MemoryObjects:
-    """`ObjectStore` in memory. While `is_unavailable` is set, all operations raise `ObjectStoreUnavailable`."""
-
-    def __init__(self, clock: IReactorTime) -> None:
-        self._clock = clock
-        self.is_unavailable = False
-        self.objects: dict[str, tuple[bytes, float]] = {}
-        self.labels: dict[str, str] = {}
-        """The labels that an earlier version has written, by key."""
-
-    def _get_objects(self) -> dict[str, tuple[bytes, float]]:
-        if self.is_unavailable:
-            raise ObjectStoreUnavailable("the object store is away")
-        return self.objects
-
-    @returns_fired_deferred
-    def put(self, key: str, data: bytes) -> None:
-        self._get_objects()[key] = (bytes(data), float(self._clock.seconds()))
-
-    @returns_fired_deferred
-    def read_label(self, key: str) -> str | None:
-        return self.labels.get(key, "") if key in self._get_objects() else None
-
-    @returns_fired_deferred
-    def get(self, key: str) -> bytes | None:
-        held = self._get_objects().get(key)
-        return None if held is None else held[0]
-
-    @returns_fired_deferred
-    def get_range(self, key: str, start: int, length: int) -> bytes | None:
-        held = self._get_objects().get(key)
-        return None if held is None else held[0][start : start + length]
-
-    @returns_fired_deferred
-    def read_size(self, key: str) -> int | None:
-        held = self._get_objects().get(key)
-        return None if held is None else len(held[0])
-
-    @returns_fired_deferred
-    def delete(self, keys: Iterable[str]) -> None:
-        objects = self._get_objects()
-        for key in keys:
-            objects.pop(key, None)
-
-    @returns_fired_deferred
-    def list_keys(self, *, prefix: str = "", after: str = "", limit: int = 1000) -> list[tuple[str, int, float]]:
-        objects = self._get_objects()
-        chosen = sorted(key for key in objects if key.startswith(prefix) and key > after)[:limit]
-        return [(key, len(objects[key][0]), objects[key][1]) for key in chosen]
-
-
-class UncachedBodyReader:
-    """`BodyReader` without a cache. It reads staged bodies or objects, and verifies their hashes."""
-
-    def __init__(self, bodies: BodyStore, objects: ObjectStore) -> None:
-        self._bodies = bodies
-        self._objects = objects
-
-    @returns_deferred
-    async def read_bodies(self, refs: Sequence[BodyRef]) -> "dict[BodyId, bytes | Exception]":
-        """Return the octets of each body, or the error."""
-        staged = await self._bodies.read_staged([ref.id for ref in refs])
-        read: dict[BodyId, bytes | Exception] = {}
-        for ref in refs:
-            try:
-                data = staged[ref.id] if ref.id in staged else await self._objects.get(ref.object_key)
-            except SoraError as error:
-                read[ref.id] = BodyUnavailable(str(error))
-                continue
-            if data is None:
-                read[ref.id] = BodyMissing("the object store does not have the body")
-            elif len(data) != ref.size or blake3(data).digest() != ref.hash:
-                read[ref.id] = Corrupt("the stored bytes are not those that were stored")
-            else:
-                read[ref.id] = data
-        return read
-
-    def find_each_in_memory(self, hashes: Sequence[bytes]) -> list[bytes | None]:
-        return list(map(self.find_in_memory, hashes))
-
-    def find_in_memory(self, hash: bytes) -> None:
-        """Return None: there is no cache."""
-
-    def prefetch(self, located: LocatedMessages, indexes: Sequence[int]) -> None:
-        """Do nothing."""
-
-    def offer_to_caches(self, ref: BodyRef, data: bytes) -> None:
-        """Do nothing: there is no cache."""
 
 
 def make_memory_storage(clock: IReactorTime) -> "tuple[MailStore, ObjectStore, BodyReader]":

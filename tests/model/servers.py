@@ -13,7 +13,7 @@ from sora.storage.interfaces.model import FetchWant
 from tests.dialogs.connections import MemoryClient, TcpClient
 from tests.dialogs.script import Account, Dialog
 from tests.dialogs.world import MemoryDialogServer, TcpDialogServer
-from tests.memory.store import MemoryObjects
+from tests.memory_objects import MemoryObjects
 from tests.model.account import AccountContents
 
 _USER = "demo@example.org"

@@ -1,7 +1,6 @@
 """Tests of `sora-admin pull` from a running sora and from a fake Gmail."""
 
 from typing import Any
-from unittest import skipIf
 
 from twisted.internet import reactor
 from twisted.internet.defer import CancelledError
@@ -18,10 +17,10 @@ from sora.migration.pull.pull_account import PullOptions, pull_accounts
 from sora.migration.pull.remote import RemoteAccount
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.model import FetchWant, FlagChange
-from tests.faults.environment import SKIP_LONG
 from tests.integration.admin.gmail_server import TOKEN, Gmail
 from tests.integration.admin.test_maildir import OpenStores
 from tests.integration.serving import ANNA, HOST, PASSWORD, ServiceTests, in_thread, message
+from tests.long import long_test
 
 BOB = "bob@example.org"
 
@@ -111,7 +110,7 @@ class PullTests(PullCase):
         self.assertEqual((await self.run_pull()).problems, [])
         self.assertIn("Clients", (await self.store.mailboxes.read_listing(self.bob)).subscriptions)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_second_import_from_an_imap_server_merges_remote_and_local_flag_changes(self) -> None:
         await in_thread(self.fill)
         await self.run_pull()
@@ -147,7 +146,7 @@ class PullTests(PullCase):
         report = await self.run_pull()
         self.assertEqual((report.messages, report.known), (0, 9))
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_continuous_import_from_an_imap_server_counts_only_new_mail_in_its_second_report(self) -> None:
         await in_thread(self.fill)
         server = RemoteAccount(host=HOST, port=self.port, tls="none", secret=Secret(PASSWORD))

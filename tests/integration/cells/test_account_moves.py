@@ -4,7 +4,7 @@
 
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
-from unittest import mock, skipIf
+from unittest import mock
 
 import attrs
 from blake3 import blake3
@@ -30,9 +30,9 @@ from sora.storage.postgres.schema.moved_tables import MOVED_TABLES
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.base import ADDRESS, FIRST, HASH, StoreContract
 from tests.contract.mail import new_message
-from tests.faults.environment import SKIP_LONG
 from tests.integration import database
 from tests.integration.cells.cells import CellTests
+from tests.long import long_test
 
 BOB: Final = "bob@example.org"
 ALIAS: Final = "alice@example.net"
@@ -260,7 +260,7 @@ class AccountMoveTests(MoveTestCase):
         with mock.patch("sora.storage.postgres.moves.marks.PAUSE_TIME", 3600):
             await self.move_with_step(SourceMarks, "leave", try_everything, before=True)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_account_move_waits_until_an_open_write_transaction_has_committed(self) -> None:
         writer, late = [database.server().connect(self.databases["one"]).cursor() for _ in range(2)]
         self.addCleanup(writer.connection.close)
@@ -277,7 +277,7 @@ class AccountMoveTests(MoveTestCase):
             late.execute(f"UPDATE mailboxes SET uid_next = 9 WHERE id = {self.inbox}")
         self.assertEqual(getattr(caught.exception, "pgcode", None), "SO013")
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_moving_an_account_waits_for_outgoing_mail_in_flight(self) -> None:
         await self.furnish_account()
         sending: list[int] = []
@@ -330,7 +330,7 @@ class AccountMoveTests(MoveTestCase):
         await self.move("two")
         self.assertGreater((await self.store.mailboxes.create(self.account, NewMailbox("New"))).uid_validity, before)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_highestmodseq_survives_a_failover_during_an_account_move(self) -> None:
         async def fail_over() -> None:
             self.sql("one", "UPDATE database_epoch SET number = number + 1")
@@ -358,7 +358,7 @@ class AccountMoveTests(MoveTestCase):
 
 
 class InterruptedMoveTests(MoveTestCase):
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_moving_an_account_can_be_resumed_after_the_command_is_killed_at_any_step(self) -> None:
         steps = [
             *((PostgresCellDirectory, "begin_move"), (TargetMarks, "mark_arriving"), (BodyRowCopier, "carry_bodies")),
@@ -373,7 +373,7 @@ class InterruptedMoveTests(MoveTestCase):
             self.assertEqual(await self.read_uids(), list(range(1, number + 1)), step)
         await self.assert_served_by("one")
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_undoing_an_interrupted_account_move_leaves_nothing_in_the_target_database(self) -> None:
         await self.furnish_account()
         rows = self.read_rows("one")
@@ -387,7 +387,7 @@ class InterruptedMoveTests(MoveTestCase):
         self.assertEqual({name: rows for name, rows in self.read_rows("two").items() if rows}, {})
         self.assertEqual(self.sql("two", "SELECT count(*) FROM bodies"), [(0,)])
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_account_move_cannot_be_undone_once_the_account_has_left_the_old_cell(self) -> None:
         await self.kill_after(SourceMarks, "leave")
         await self.assert_fails(Impossible, (await self.make_mover("two")).undo(), "has left one already")
@@ -496,7 +496,7 @@ class SharingMoveTests(MoveTestCase):
         await self.move("one", DOMAIN)
         self.assertEqual(self.read_rows("one"), rows)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_single_account_can_be_moved_back_after_its_domain_has_moved_to_another_cell(self) -> None:
         await self.one.accounts.create(BOB, HASH, FIRST)
         await self.move("two", DOMAIN)

@@ -2,7 +2,6 @@
 
 import json
 from functools import partial
-from unittest import skipIf
 
 from twisted.internet.defer import succeed
 from twisted.internet.task import Clock
@@ -21,10 +20,10 @@ from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.postgres.moves.leftovers import drop_left_addresses
 from sora.storage.postgres.moves.marks import SourceMarks, TargetMarks
 from tests.contract.base import ADDRESS, FIRST, HASH
-from tests.faults.environment import SKIP_LONG
 from tests.integration import warm
 from tests.integration.cells.test_account_moves import BOB, DOMAIN, MoveTestCase
 from tests.integration.serving import in_thread
+from tests.long import long_test
 from tests.unit.auth.issuer import LINK
 
 CATCH_ALL, OLD, UNKNOWN = "*@example.org", "old@example.org", "nobody@example.org"
@@ -166,7 +165,7 @@ class AbandonedMoveTests(MoveTestCase):
         self.assertEqual(await self.read_uids(), [1])
         self.assertEqual(self.sql("one", "SELECT settled_at IS NOT NULL FROM move_marks"), [(True,)])
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_old_cell_serves_an_account_again_if_it_is_missing_in_the_new_cell_of_an_unrecorded_move(
         self,
     ) -> None:
@@ -202,7 +201,7 @@ class AbandonedMoveTests(MoveTestCase):
         await self.two.accounts.create(ADDRESS, HASH, FIRST)
         self.assertEqual(await let_a_day_pass(), [])
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_account_is_not_reported_as_lost_if_it_was_moved_to_another_cell_and_then_purged(self) -> None:
         bob = await self.one.accounts.create(BOB, HASH, FIRST)
         carol = await self.one.accounts.create("carol@example.org", HASH, FIRST)
@@ -218,7 +217,7 @@ class AbandonedMoveTests(MoveTestCase):
         self.sql("two", "DELETE FROM accounts WHERE id > 0")
         self.assertEqual(await self.cells.keep_lost_accounts(), {ADDRESS: "one"})
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_restore_refuses_to_replace_a_cell_with_the_backup_of_another_cell(self) -> None:
         place = str(self.home / "backups")
         await self.run_command("backup", "--cell", "one", "--to", place)
@@ -233,7 +232,7 @@ class AbandonedMoveTests(MoveTestCase):
         done = await in_thread(partial(warm.run, "sora-admin", *words, "--config", str(config), expect=code))
         return str(done.stdout) + str(done.stderr)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_sync_names_a_restored_cell_whose_object_store_lacks_its_mark(self) -> None:
         self.sql("two", """INSERT INTO keys VALUES ('catalogue state', '{"mark": 1}')""")
         self.sql("two", "UPDATE cell_comparison SET is_compared = is_compared")
@@ -241,7 +240,7 @@ class AbandonedMoveTests(MoveTestCase):
         self.assertIn("two may have been restored", output)
         self.assertNotIn("agrees", output)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_moved_account_can_be_restored_from_a_backup_of_its_old_database(self) -> None:
         await self.fill(2)
         await self.move("two")

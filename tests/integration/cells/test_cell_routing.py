@@ -11,7 +11,6 @@ from base64 import b64encode
 from contextlib import closing
 from datetime import UTC, datetime
 from typing import Any
-from unittest import skipIf
 
 from sora.admin.move.mover import AccountMover, find_subject
 from sora.aio import get_reactor, returns_deferred
@@ -19,9 +18,9 @@ from sora.app.processes import memory_tuning
 from sora.app.single_process import SingleProcessServer
 from sora.config.load import parse_configuration
 from sora.storage.interfaces.deliveries import Delivery, DeliveryFate
-from tests.faults.environment import SKIP_LONG
 from tests.integration.cells.cells import CELL_HOSTS, CellTests
 from tests.integration.serving import RunningServer, in_thread
+from tests.long import long_test
 
 ANN, BEN, PASSWORD = "ann@a.example", "ben@b.example", "correct horse battery"
 _PROXIES = {
@@ -153,7 +152,7 @@ class CellRoutingTests(CellTests):
             self.assertEqual(browser.getresponse().status, 200)
             self.assertIs(browser.sock, first_socket)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     @returns_deferred
     async def test_proxy_reroutes_an_open_http_connection_after_the_account_is_moved(self) -> None:
         headers = {"Authorization": f"Basic {b64encode(f'{ANN}:{PASSWORD}'.encode()).decode()}"}
@@ -200,7 +199,7 @@ class CellRoutingTests(CellTests):
         self.assertEqual(len(self.call_api("GET", "/domains")[1]["domains"]), 2)
         self.assertEqual(self.call_api("PUT", f"/accounts/{ANN}/aliases/{BEN}")[0], 409)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     @returns_deferred
     async def test_address_of_a_deleted_account_in_another_cell_can_become_an_alias_at_once(self) -> None:
         await in_thread(self.call_api, "DELETE", f"/accounts/{BEN}")
@@ -223,7 +222,7 @@ class CellRoutingTests(CellTests):
         self.assertEqual(status, 200, profile)
         self.assertEqual((await in_thread(self.call_api, "GET", f"/accounts/{ANN}"))[1]["aliases"], [alias, gone])
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     @returns_deferred
     async def test_joining_a_list_with_the_former_address_of_a_member_in_another_cell_keeps_that_member(self) -> None:
         info, renamed, newest = "info@a.example", "benjamin@b.example", "anna@a.example"

@@ -1,6 +1,6 @@
 """Moves of sealed bodies between buckets, of push subscriptions and senders, and the rare branches of a move."""
 
-from unittest import mock, skipIf
+from unittest import mock
 
 import attrs
 
@@ -15,10 +15,10 @@ from sora.storage.packs import is_pack_key
 from sora.storage.postgres.moves.marks import SourceMarks
 from tests.contract.base import ADDRESS, FIRST, HASH
 from tests.contract.mail import new_message
-from tests.faults.environment import SKIP_LONG
 from tests.integration import database
 from tests.integration.cells.test_account_moves import ALIAS, BOB, DOMAIN, MoveTestCase
 from tests.integration.s3 import fake_s3
+from tests.long import long_test
 
 SEALING = f'[storage.sealing]\nenabled = true\nactive = "k"\nkeys = {{ k = "{"07" * 32}" }}\n'
 SUBSCRIPTION = """
@@ -46,7 +46,7 @@ class SealedMoveTests(MoveTestCase):
             )
         return text + SEALING
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_message_bodies_stay_encrypted_when_their_account_moves_to_another_s3_bucket(self) -> None:
         await self.furnish_account()
         await self.move("two")
@@ -89,7 +89,7 @@ class MoveDetailTests(MoveTestCase):
             listener.poll()
         self.assertEqual(len(await self.two.push_subscriptions.claim_due([self.account], limit=9, lease=60)), 1)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_sender_checks_and_the_rate_limit_still_apply_after_an_account_moves_to_another_cell(self) -> None:
         await self.one.accounts.add_alias(self.account, ALIAS)
         await self.one.accounts.create(BOB, HASH, FIRST)
@@ -108,7 +108,7 @@ class MoveDetailTests(MoveTestCase):
         self.assertEqual(await send(ADDRESS, ALIAS), "example.net")
         await self.assert_fails(LimitReached, send(ADDRESS, ADDRESS))
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_moving_a_domain_to_another_cell_also_moves_its_groups(self) -> None:
         await self.one.accounts.create(BOB, HASH, FIRST)
         await self.move("two", BOB)

@@ -1,7 +1,7 @@
 """Moves between cells while a node hears no notifications, and between databases with different defaults."""
 
 import imaplib
-from unittest import mock, skipIf
+from unittest import mock
 
 import bcrypt
 
@@ -17,10 +17,10 @@ from sora.storage.interfaces.model import NewMailbox
 from sora.storage.postgres.accounts.administration import PostgresAccounts
 from sora.storage.postgres.cells.directory import PostgresCellDirectory
 from sora.storage.postgres.feed.database_feed import PostgresFeed
-from tests.faults.environment import SKIP_LONG
 from tests.integration import database
 from tests.integration.cells.cells import CellTests
 from tests.integration.serving import RunningServer, in_thread
+from tests.long import long_test
 
 ANN, BEN, PASSWORD = "ann@example.org", "ben@example.org", "correct horse battery"
 _SERVER = '[servers.imap]\naddr = "127.0.0.1:0"\n[local_cache]\nenabled = false\n'
@@ -47,7 +47,7 @@ class MoveSurroundingTests(CellTests):
         client.select("INBOX")
         return client
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     @returns_deferred
     async def test_node_disconnects_a_moved_account_even_if_the_move_notification_was_lost(self) -> None:
         self.patch(memory_tuning, "freeze_objects", lambda: None)

@@ -1,7 +1,7 @@
 """Moves and `sora-admin doctor cells` know which nodes of a cell run, and with which keys."""
 
 from typing import Any
-from unittest import mock, skipIf
+from unittest import mock
 
 import attrs
 from twisted.internet.task import Clock
@@ -17,8 +17,8 @@ from sora.host.checks.cell_checks import check_cells
 from sora.host.checks.host_probe import HostProbe
 from sora.storage.postgres.cells.running_nodes import RunningNode, list_running_nodes
 from tests.contract.base import ADDRESS
-from tests.faults.environment import SKIP_LONG
 from tests.integration.cells.test_account_moves import MoveTestCase
+from tests.long import long_test
 
 _NODE = f"""
 [storage.sealing]
@@ -61,7 +61,7 @@ class RunningNodeTests(MoveTestCase):
         self.assertEqual(await self.examine(), ["error: no node of two is running"])
         self.assertEqual(await self.cells.directory.list_moves(with_ended=True), [])
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_moving_an_account_fails_if_all_target_nodes_die_during_the_copy(self) -> None:
         async def let_announcement_expire() -> None:
             self.sql("two", "UPDATE leases SET until = now()")
@@ -74,7 +74,7 @@ class RunningNodeTests(MoveTestCase):
         await self.move("two")
         self.assertEqual(await self.cells.directory.find_reservation(ADDRESS), "two")
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_account_move_is_refused_if_the_target_cell_lacks_an_encryption_key(self) -> None:
         for source, text in (
             (RunningNode(sealing_keys=["k1"]), "this host lacks a key of storage.sealing.keys"),
@@ -87,7 +87,7 @@ class RunningNodeTests(MoveTestCase):
         self.cells.stores.configuration = attrs.evolve(self.cells.configuration, storage=storage)
         await self.assert_fails(Impossible, self.move("two"), "a node of the target lacks a key of storage.sealing")
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_doctor_reports_a_proxy_backend_that_is_configured_for_the_wrong_cell(self) -> None:
         self.assertEqual(await self.examine(), [])
         await self.pretend_node("one", RunningNode(addresses=["127.0.0.1", "127.0.0.2"]))

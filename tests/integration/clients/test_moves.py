@@ -2,21 +2,20 @@
 
 import re
 import smtplib
-from unittest import skipIf
 
-from tests.faults.environment import SKIP_LONG
 from tests.integration.clients.dovecot_server import PASSWORD
 from tests.integration.clients.lab import require_programs
 from tests.integration.clients.moving import TO_DOVECOT, TO_SORA, MovingTests
 from tests.integration.clients.programs import run
 from tests.integration.proxy.proxying import Client
 from tests.integration.serving import ANNA, HOST, in_thread
+from tests.long import long_test
 
 
 class LiveMoveTests(MovingTests):
     """Migrations while the user is active."""
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_live_migration_between_dovecot_and_sora_loses_no_mail_in_either_direction(self) -> None:
         sender, reader = await self.start_workers()
         for options in (TO_SORA, TO_DOVECOT):
@@ -116,7 +115,7 @@ class ProgramTests(MovingTests):
         assert found is not None, said
         return int(found[1])
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_mail_clients_do_not_download_old_mail_again_after_a_migration_from_or_to_dovecot(self) -> None:
         await in_thread(self.deliver, "one", "two", "three")
         self.assertEqual(await in_thread(self.run_fetchers), (3, 3))

@@ -5,15 +5,14 @@ import smtplib
 import tempfile
 from pathlib import Path
 from typing import ClassVar
-from unittest import skipIf
 
 from twisted.trial import unittest
 
-from tests.faults.environment import SKIP_LONG
 from tests.integration.clients import corpus, oracle
 from tests.integration.clients.lab import ClientTestCase, Lab, messages_wanted, require_programs
 from tests.integration.clients.postfix import Postfix
 from tests.integration.clients.programs import free_ports
+from tests.long import long_test
 
 PROGRAMS = ("postfix", "postconf", "smtp-source")
 LIMIT = 600.0
@@ -37,7 +36,7 @@ class PostfixTests(ClientTestCase):
         self.addCleanup(self.postfix.stop)
         self.postfix.start()
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     def test_every_message_of_a_postfix_load_test_is_delivered_exactly_once(self) -> None:
         wanted = messages_wanted(50)
         self.run_program(
@@ -100,7 +99,7 @@ class PostfixTests(ClientTestCase):
 
 
 class OutageTests(unittest.SynchronousTestCase):
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     def test_mail_that_postfix_deferred_during_an_outage_arrives_after_the_restart(self) -> None:
         require_programs(PROGRAMS)
         made = tempfile.TemporaryDirectory(prefix="sora-client-", ignore_cleanup_errors=True)
@@ -127,7 +126,7 @@ class OutageTests(unittest.SynchronousTestCase):
 class RoundTripTests(unittest.SynchronousTestCase):
     """Mail sent by Sieve scripts leaves through the same Postfix and comes back to other accounts."""
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     def test_sieve_redirect_and_vacation_reply_each_arrive_once_through_postfix(self) -> None:
         require_programs(PROGRAMS)
         made = tempfile.TemporaryDirectory(prefix="sora-client-", ignore_cleanup_errors=True)

@@ -6,7 +6,6 @@ import shutil
 import tempfile
 from pathlib import Path
 from typing import Any
-from unittest import skipIf
 
 from twisted.internet import reactor
 
@@ -19,13 +18,13 @@ from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.migration.pull.pull_account import PullOptions, pull_accounts
 from sora.migration.pull.remote import RemoteAccount
 from sora.storage.disk.object_store import DirectoryObjectStore
-from tests.faults.environment import SKIP_LONG
 from tests.integration.admin.test_maildir import OpenStores
 from tests.integration.clients.dovecot_server import PASSWORD, SERVICES, start
 from tests.integration.clients.programs import free_ports
 from tests.integration.database import DatabaseTests
 from tests.integration.servers.issuer_server import IssuerServer
 from tests.integration.serving import HOST, in_thread, message
+from tests.long import long_test
 
 ANNA = "anna@example.org"
 MASTER = """
@@ -115,7 +114,7 @@ class DovecotPullTests(DatabaseTests):
         rows = (await self.store.mailboxes.read_listing(self.account)).mailboxes
         return {row.name: row.messages for row in rows if row.messages}
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_repeated_import_from_dovecot_over_imap_copies_only_the_changes(self) -> None:
         report = await self.run_pull(master="admin", secret=Secret("wrong"))
         self.assertRegex(report.problems[0], f"{HOST} does not let {ANNA} in: ")
@@ -145,7 +144,7 @@ class DovecotPullTests(DatabaseTests):
         report = await self.run_pull(delete=True)
         self.assertEqual((report.messages, report.flagged, report.deleted, report.known), (0, 0, 0, 0))
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_import_from_an_imap_server_requests_a_new_oauth_token_for_each_login(self) -> None:
         tokens = iter(["stale", *(secrets.token_hex(8) for _ in range(2))])
 

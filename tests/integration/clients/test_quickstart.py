@@ -4,14 +4,13 @@ import os
 import subprocess
 import tempfile
 from pathlib import Path
-from unittest import skipIf
 
 from twisted.trial import unittest
 
-from tests.faults.environment import SKIP_LONG
 from tests.integration.clients.bare_host import make_isolated_command
 from tests.integration.clients.lab import require_programs
 from tests.integration.clients.programs import BIN, environment, run
+from tests.long import long_test
 
 PROGRAMS = ("postfix", "postconf", "postsrsd", "unshare", "useradd", "setpriv")
 LIMIT = 600.0
@@ -63,7 +62,7 @@ class BareHostTestCase(unittest.SynchronousTestCase):
 
 
 class QuickstartTests(BareHostTestCase):
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     def test_quickstart_command_sets_up_a_working_mail_server_and_can_run_twice(self) -> None:
         done = run("env", f"BIN={BIN}", *make_isolated_command(self.folder, "sh", "-c", SETUP_SCRIPT), timeout=LIMIT)
         first, _, second = done.stdout.partition("--- again\n")

@@ -5,7 +5,6 @@ import pwd
 import signal
 import subprocess
 from pathlib import Path
-from unittest import skipIf
 
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred
@@ -17,8 +16,8 @@ from sora.embedded import binaries as programs
 from sora.embedded import home as homes
 from sora.embedded import status as cluster
 from sora.embedded.postgres import find_running_server
-from tests.faults.environment import SKIP_LONG
 from tests.integration.embedded.embedded_states import ROOT, OwnerProcess, StateTests, ask, run
+from tests.long import long_test
 
 
 class EmbeddedTests(StateTests):
@@ -165,7 +164,7 @@ class EmbeddedTests(StateTests):
         await server.stop()
         self.assertFalse(Path(at["socket_dir"]).exists())
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     def test_embedded_postgres_uses_another_data_directory_if_the_state_directory_is_inaccessible(
         self,
     ) -> "Deferred[None]":

@@ -9,7 +9,6 @@ import subprocess
 import sys
 from pathlib import Path
 from typing import Any
-from unittest import skipIf
 
 from twisted.internet import reactor
 from twisted.internet.threads import deferToThread
@@ -20,8 +19,8 @@ from sora.core.errors import ConfigurationInvalid
 from sora.embedded import home as homes
 from sora.embedded import shutdown
 from sora.embedded import status as cluster
-from tests.faults.environment import SKIP_LONG
 from tests.integration.embedded.embedded_states import NOBODY, ROOT, OwnerProcess, StateTests, ask, run
+from tests.long import long_test
 
 FILE_EVENTS = ("open", "os.chmod", "os.chown", "os.mkdir", "os.remove", "os.rename", "os.symlink", "shutil.rmtree")
 
@@ -108,7 +107,7 @@ class KillTests(StateTests):
         os.kill(lock.pid, signal.SIGKILL)
         await self.start_and_check()
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     def test_embedded_postgres_is_resumed_if_it_was_suspended_by_sigstop(self) -> Any:
         return run(self._check_sigstop())
 
@@ -253,7 +252,7 @@ class CopyTests(StateTests):
 class FullDiskTests(StateTests):
     """A state directory on a disk of its own, which is full."""
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     def test_embedded_postgres_starts_once_disk_space_is_freed(self) -> Any:
         return run(self._check_full_disk())
 

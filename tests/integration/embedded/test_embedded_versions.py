@@ -3,7 +3,6 @@
 import shutil
 from pathlib import Path
 from typing import Any
-from unittest import skipIf
 
 from twisted.trial import unittest
 
@@ -12,9 +11,9 @@ from sora.embedded import binaries as programs
 from sora.embedded import major_upgrade as moves
 from sora.embedded import status as cluster
 from sora.embedded.postgres import EmbeddedAddress
-from tests.faults.environment import SKIP_LONG
 from tests.integration.embedded.embedded_states import StateTests, ask, run
 from tests.integration.embedded.embedded_versions import VersionTests
+from tests.long import long_test
 
 
 class MoveTests(VersionTests):
@@ -32,7 +31,7 @@ class MoveTests(VersionTests):
         await server.stop()
         await self.start_and_check(binaries=self.new)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     def test_server_finishes_an_interrupted_postgres_upgrade_by_renaming_the_new_data_directory(self) -> Any:
         return run(self._check_kill_between_renames())
 
@@ -54,7 +53,7 @@ class MoveTests(VersionTests):
         self.patch(moves, "finish_move", finish)
         await self.start_new_version()
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     def test_interrupted_postgres_upgrade_starts_over_if_the_old_database_changed_meanwhile(self) -> Any:
         return run(self._check_outdated_upgrade())
 
@@ -72,7 +71,7 @@ class MoveTests(VersionTests):
         self.patch(moves, "finish_move", finish)
         await self.start_new_version(count=43)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     def test_postgres_upgrade_is_postponed_without_enough_disk_space(self) -> Any:
         return run(self._check_low_disk_space())
 
@@ -179,7 +178,7 @@ class ProgramsTests(StateTests):
 class SystemPostgresTests(VersionTests):
     """From the wheel to the system's PostgreSQL, which is older."""
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     def test_embedded_database_can_be_downgraded_to_the_older_postgresql_of_the_system(self) -> Any:
         system = programs.find_system_binaries()
         if system is None or not programs._is_wheel(self.new):

@@ -24,7 +24,8 @@ from sora.core.errors import ObjectStoreUnavailable
 from sora.storage.interfaces.certificates import CertificateRow
 from sora.storage.interfaces.leases import LeaseLost
 from tests.integration.net.acme_server import AcmeServer, problem
-from tests.memory.store import MemoryObjects, MemoryStore
+from tests.memory.store import MemoryStore
+from tests.memory_objects import MemoryObjects
 
 NAME = "mail.example.org"
 HOUR = 3_600.0

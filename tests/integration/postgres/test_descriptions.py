@@ -18,7 +18,7 @@ from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import new_body
 from tests.integration.database import server
 from tests.integration.postgres.test_postgres_migrate import RELEASED, RELEASED_FUNCTIONS
-from tests.memory.store import MemoryObjects
+from tests.memory_objects import MemoryObjects
 
 MAIL = (
     b"From: =?utf-8?Q?M=C3=BCller,_J?= <j@example.org>\r\nSubject: %d\r\nMessage-ID: <%d@x>\r\n"

@@ -3,14 +3,13 @@
 import os
 import signal
 from pathlib import Path
-from unittest import skipIf
 
-from tests.faults.environment import SKIP_LONG
 from tests.integration import warm
 from tests.integration.clients.programs import environment, wait_until_listening
 from tests.integration.prepared import make_state
 from tests.integration.processes.test_service_process import DEMO, SERVERS, START, ProcessTests
 from tests.integration.warm import Program
+from tests.long import long_test
 
 
 class StateDirectoryTests(ProcessTests):
@@ -53,7 +52,7 @@ class StateDirectoryTests(ProcessTests):
         self.assertTrue((self.directory / "var" / "demo-password").exists())
         self.assertEqual(os.listdir(self.work), [])
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     def test_server_warns_if_it_uses_the_var_folder_of_the_working_directory_for_its_state(self) -> None:
         kept = self.work / "var"
         make_state(kept)

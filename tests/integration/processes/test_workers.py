@@ -12,7 +12,7 @@ import urllib.request
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
-from unittest import mock, skipIf
+from unittest import mock
 
 import psycopg2
 from twisted.internet.defer import Deferred
@@ -21,7 +21,6 @@ from sora.admin.client.server_caller import connect_to_server
 from sora.embedded.postgres import find_running_server
 from sora.observe import metrics
 from sora.servers.admin_api.accounts import get_account
-from tests.faults.environment import SKIP_LONG
 from tests.integration.clients.programs import free_ports
 from tests.integration.database import server
 from tests.integration.prepared import make_state
@@ -39,6 +38,7 @@ from tests.integration.processes.worker_processes import (
     templates,
 )
 from tests.integration.warm import Started
+from tests.long import long_test
 
 
 class WorkerTests(ProcessTests):
@@ -258,7 +258,7 @@ class ServingTests(WorkerTests):
         for client in (one, other):
             self.until(lambda client=client: b"ENVELOPE (better)" in fetch_flags(client))
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     def test_workers_share_the_search_cache_until_it_is_invalidated(self) -> None:
         process = self.serve()
         one, other = self.client_in(process, "0"), self.client_in(process, "1")
@@ -280,7 +280,7 @@ class ServingTests(WorkerTests):
         for client in (other, one):
             self.until(lambda client=client: order(client) == forth[::-1])
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     def test_unix_socket_listener_accepts_mail_before_and_after_a_rolling_restart(self) -> None:
         path = self.directory / "lmtp"
         text = f'[servers.local]\ntype = "lmtp"\naddr = "unix:{path}"\n'
@@ -393,7 +393,7 @@ class TemplateTests(WorkerTests):
         process.wait()
         self.until(lambda: not exists(parser))
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     def test_killed_fork_server_is_replaced_without_affecting_clients(self) -> None:
         process = self.serve()
         before, client = children(process.pid), self.client_in(process, "0")
@@ -408,7 +408,7 @@ class TemplateTests(WorkerTests):
         self.assertEqual(process.wait(LIMIT), 0)
         self.assertFalse(any(map(exists, before.values())))
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     def test_rolling_restart_is_cancelled_if_new_code_fails_to_load(self) -> None:
         module = self.directory / "sitecustomize.py"
         module.write_text("")
@@ -462,7 +462,7 @@ class RestartTests(WorkerTests):
                 self.assertTrue(line, "the server hung up")
         self.assertEqual(children(process.pid), before)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     def test_sighup_restarts_child_processes_only_if_the_configuration_is_valid(self) -> None:
         process = self.serve()
         before = children(process.pid)

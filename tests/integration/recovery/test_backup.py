@@ -8,7 +8,7 @@ from contextlib import closing
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
-from unittest import mock, skipIf
+from unittest import mock
 
 import attrs
 from twisted.internet import reactor
@@ -43,12 +43,12 @@ from sora.storage.packing import PackingObjectStore
 from sora.storage.postgres.schema import migrate
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import message, new_message
-from tests.faults.environment import SKIP_LONG
 from tests.integration import warm
 from tests.integration.database import DatabaseTests, server
 from tests.integration.prepared import make_state
 from tests.integration.recovery.installation import ScratchDatabase, run_in_host
 from tests.integration.s3 import fake_s3
+from tests.long import long_test
 
 ANN = "ann@example.org"
 KEY = "07" * 32
@@ -235,7 +235,7 @@ class BackupTests(BackupCase):
         [later] = await restored.messages.insert([new_message(self.inbox)])
         self.assertGreater(later.uid, max(acknowledged))  # type: ignore[union-attr]
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_restore_keeps_privileges_granted_to_other_postgresql_roles(self) -> None:
         repository = await self.open_repository()
         await self.back_up(repository)
@@ -250,7 +250,7 @@ class BackupTests(BackupCase):
         await self.run_restore(chosen, name, replace=True)
         self.assertEqual(sorted(server().execute(name, rights)), before)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_restoring_a_backup_twice_never_reuses_uids_or_modseqs(self) -> None:
         repository, name = await self.open_repository(), self.create_database()
         backup = await self.back_up(repository)
@@ -266,7 +266,7 @@ class BackupTests(BackupCase):
         for last, first in zip(seen[1::2], seen[2::2], strict=False):
             self.assertTrue(all(old < new for old, new in zip(last, first, strict=True)), (last, first))
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_restore_warns_if_it_makes_a_former_password_or_api_key_valid_again(self) -> None:
         server().execute(
             self.settings.name,
@@ -295,7 +295,7 @@ class BackupTests(BackupCase):
             ],
         )
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_database_restore_keeps_the_tables_of_other_sql_schemas(self) -> None:
         repository = await self.open_repository()
         await self.back_up(repository)

@@ -1,6 +1,6 @@
 """`sora-admin import-s3` in a cell whose journal has accounts that have moved or were lost."""
 
-from unittest import mock, skipIf
+from unittest import mock
 
 from twisted.internet import reactor
 
@@ -19,13 +19,12 @@ from sora.storage.postgres.moves.copier import RowCopier
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.base import ADDRESS, FIRST, HASH
 from tests.contract.mail import message, new_message
-from tests.faults.environment import SKIP_LONG
 from tests.integration.cells.test_settled_moves import RestoredCellCase
 from tests.integration.recovery.installation import BOB, RESTART_POSTGRESQL, ScratchDatabase, run_in_host
+from tests.long import long_test
 
 EVE = "eve@two.example"
 FORGET_DELETIONS = "DELETE FROM tombstones; DELETE FROM burials; DELETE FROM bodies"
-long = skipIf(SKIP_LONG, SKIP_LONG)
 
 
 class CellCase(RestoredCellCase):
@@ -84,7 +83,7 @@ class MovedAccountTests(CellCase):
         self.sql("one", FORGET_DELETIONS)
         self.assertEqual((await self.import_objects("two")).messages, 0)
 
-    @long
+    @long_test
     async def test_import_is_incomplete_until_it_can_open_the_cell_of_an_account(self) -> None:
         await self.lose_mail_after_a_move()
         with mock.patch.object(CommandHost, "find_other_cell", side_effect=ConfigurationInvalid(["no pool"])):
@@ -92,7 +91,7 @@ class MovedAccountTests(CellCase):
         self.assertEqual((total.complete, "no pool" in str(total.problems)), (False, True))
         self.assertEqual((await self.import_objects("two")).messages, 1)
 
-    @long
+    @long_test
     async def test_accounts_that_have_moved_away_are_left_alone_and_a_purged_one_stays_gone(self) -> None:
         await self.take_snapshot("one")
         bob = await self.one.accounts.create(BOB, HASH, FIRST)
@@ -111,7 +110,7 @@ class MovedAccountTests(CellCase):
         self.assertEqual((total.problems, total.complete, await self.one.accounts.list_accounts()), ([], True, []))
         self.assertEqual((await self.two.accounts.read_account(ADDRESS)).messages, 0)
 
-    @long
+    @long_test
     async def test_account_that_has_moved_since_the_restore_gets_its_later_mail(self) -> None:
         await self.take_snapshot("one")
         await self.fill(1)
@@ -193,7 +192,7 @@ class AddressTests(CellCase):
         self.assertIsNotNone((await self.two.journal.read_record()).hold)
         self.assertEqual(await self.cells.list_unreviewed_cells(), ["two"])
 
-    @long
+    @long_test
     async def test_later_account_whose_address_another_cell_has_now_is_parked(self) -> None:
         holder = await self.one.accounts.create(BOB, HASH, FIRST)
         await self.lose_eve()

@@ -4,7 +4,7 @@
 
 from functools import partial
 from typing import Any
-from unittest import mock, skipIf
+from unittest import mock
 
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred
@@ -27,8 +27,8 @@ from sora.recovery.state_gate import OwnDatabaseGate
 from sora.recovery.states import PAUSE_MAX, Activity, DatabaseState
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.accounts import AccountStatus
-from tests.faults.environment import SKIP_LONG
 from tests.integration.recovery.installation import ANN, BOB, RESTART_POSTGRESQL, InstallationCase
+from tests.long import long_test
 
 
 class FenceCase(InstallationCase):
@@ -379,7 +379,7 @@ class FailOverTests(FenceCase):
         await fence.give_sign_of_life(self.objects, 0.0)
         await self.assert_keeps_waiting()
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_mail_that_a_standby_lacks_survives_the_loss_of_that_standby(self) -> None:
         await self.fail_over()
         await self.run_watch()

@@ -3,7 +3,7 @@
 import shutil
 from datetime import datetime, timedelta
 from typing import Any
-from unittest import mock, skipIf
+from unittest import mock
 
 from twisted.internet import reactor
 from twisted.internet.defer import fail
@@ -24,11 +24,10 @@ from sora.recovery.restore.take_over import TakeOver
 from sora.recovery.restore.verification import BodyVerifier
 from sora.storage.interfaces.backups import BackupRecord, FollowingProgress
 from sora.storage.seal import SealingKeyMissing
-from tests.faults.environment import SKIP_LONG
 from tests.integration.recovery.installation import BACKUP_KEY, HASH, SEALING_KEY, InstallationCase, run_in_host
+from tests.long import long_test
 
 PLACE = "/place"
-long = skipIf(SKIP_LONG, SKIP_LONG)
 
 
 class FollowingCase(InstallationCase):
@@ -104,7 +103,7 @@ class SealedLostHostTests(LostHostTests):
         self.patch(content, "PART_SIZE", 200)
         return super().setUp()
 
-    @long
+    @long_test
     async def test_changes_under_a_lost_sealing_key_are_given_up_only_on_request(self) -> None:
         await self.deliver("readable")
         await self.follow()
@@ -122,7 +121,7 @@ class SealedLostHostTests(LostHostTests):
 
 
 class RestoreFromPlaceTests(FollowingCase):
-    @long
+    @long_test
     async def test_earlier_moment_on_a_new_host_keeps_the_later_mail_that_only_the_place_has(self) -> None:
         await self.deliver("first", is_uploaded=True)
         moment = await self.follow()
@@ -137,7 +136,7 @@ class RestoreFromPlaceTests(FollowingCase):
         self.assertEqual((await self.restore(at=moment)).losses, [])
         self.assert_mail("ann inbox old", "ann inbox first", "ann inbox second")
 
-    @long
+    @long_test
     async def test_backup_takes_the_place_of_a_damaged_copy_of_the_journal_and_the_loss_is_named(self) -> None:
         await self.follow()
         await self.deliver("later")
@@ -150,7 +149,7 @@ class RestoreFromPlaceTests(FollowingCase):
         self.assertIn("the journal in the place is damaged", loss)
         self.assert_mail("ann inbox old")
 
-    @long
+    @long_test
     async def test_whole_copy_takes_the_place_of_a_journal_that_lacks_a_segment(self) -> None:
         await self.deliver("first")
         await self.write_journal()
@@ -162,7 +161,7 @@ class RestoreFromPlaceTests(FollowingCase):
         self.assertEqual((await self.restore()).losses, [])
         self.assert_mail("ann inbox old", "ann inbox first", "ann inbox second")
 
-    @long
+    @long_test
     async def test_object_store_that_is_an_older_copy_gets_the_later_state_from_the_place(self) -> None:
         await self.follow()
         await self.deliver("later")
@@ -244,7 +243,7 @@ class FormerHostTests(FollowingCase):
         with mock.patch.object(place_handover, "is_writer_alive", mock.AsyncMock(return_value=False)):
             return await super().restore(**wishes)
 
-    @long
+    @long_test
     async def test_restore_brings_in_the_state_of_the_successor_and_takes_the_place_back(self) -> None:
         with self.assertRaisesRegex(BackupFailed, "have different mail"):
             await self.restore(replace=True, is_own_place=True, at=LATEST)
@@ -313,7 +312,7 @@ class FollowerTests(FollowingCase):
         await self.follow()
         self.assertEqual(((progress := await self.read_progress()).lacking, progress.is_current), (1, True))
 
-    @long
+    @long_test
     async def test_damaged_segment_of_the_server_is_replaced_by_a_new_base(self) -> None:
         job = self.make_follower()
         await self.follow(job)
@@ -346,7 +345,7 @@ class FollowerTests(FollowingCase):
         await job._base
         self.assertEqual(len((await self.list_copies()).bases), 2)
 
-    @long
+    @long_test
     async def test_database_from_an_old_backup_numbers_its_journal_after_that_in_the_place(self) -> None:
         backup = (await choose_backup(self.repository, None)).source.moment
         for subject in ("one", "two", "three"):
@@ -477,7 +476,7 @@ class CopiedJournalCheckTests(FollowingCase):
         await self.copies.put(head := (await self.list_copies()).head.key, b"")
         await self.assert_repair(self.middle, head)
 
-    @long
+    @long_test
     async def test_backup_replaces_the_part_whose_damage_a_check_has_found(self) -> None:
         part, size, _ = (await self.copies.list_keys(prefix="journal/parts/"))[-1]
         await self.copies.put(part, bytes(size))

@@ -4,7 +4,7 @@
 
 import contextlib
 from typing import Any
-from unittest import mock, skipIf
+from unittest import mock
 
 from psycopg2.errors import LockNotAvailable
 from twisted.internet import reactor
@@ -27,10 +27,10 @@ from sora.storage.interfaces.model import FlagChange, NewMailbox
 from sora.storage.postgres.maintenance.journal import UnmergedState
 from sora.storage.postgres.schema import journal_tables
 from tests.contract.mail import new_message
-from tests.faults.environment import SKIP_LONG
 from tests.integration.database import server
 from tests.integration.recovery.installation import BOB, NOBODY, InstallationCase, run_in_host
 from tests.integration.recovery.test_account_parts import fill_account
+from tests.long import long_test
 
 LOG_DELIVERIES = """
 INSERT INTO deliveries
@@ -259,8 +259,7 @@ class TimelineTests(JournalCase):
         self.assertEqual(await self.count_timelines(), 2)
         self.assertFalse((await self.store.journal.read_record()).has_base)
         self.assertTrue(await self.store.journal.is_base_due(age_min=3_600, age_max=3_600))
-        if not SKIP_LONG:
-            await self.assert_journal_is_exact()
+        await self.assert_journal_is_exact()
 
     async def test_truncate_begins_a_timeline(self) -> None:
         self.sql("TRUNCATE secrets CASCADE")
@@ -368,7 +367,7 @@ class ExpiryTests(JournalCase):
         await self.run_watch(keep=-1)
         self.assertEqual(await self.list_restorable(positions), [False, False, True])
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_parts_expire_with_their_base_and_not_before(self) -> None:
         self.patch(content, "PART_SIZE", 500)
         await self.write_three_bases()

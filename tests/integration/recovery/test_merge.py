@@ -1,6 +1,6 @@
 """A merge adds what a later state has, brings nothing deleted back, and gives no mail to another person."""
 
-from unittest import mock, skipIf
+from unittest import mock
 
 from sora.core.errors import Impossible
 from sora.core.password_marker import UNKNOWN_STAMP, make_marker
@@ -13,12 +13,11 @@ from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
 from sora.storage.interfaces.model import NewMailbox
 from tests.contract.mail import new_message
-from tests.faults.environment import SKIP_LONG
 from tests.integration.recovery.installation import ANN, BOB, HASH, NOBODY, InstallationCase
+from tests.long import long_test
 
 ABE, GONE, ZOE, NEWCOMER, NEWER = (f"{name}@example.org" for name in ("abe", "gone", "zoe", "newcomer", "newer"))
 SALES, HELP, UNUSED, LATER, OLD = (f"{name}@example.org" for name in ("sales", "help", "unused", "later", "old"))
-long = skipIf(SKIP_LONG, SKIP_LONG)
 
 
 class MergeCase(InstallationCase):
@@ -87,13 +86,12 @@ class LaterMailTests(MergeCase):
         self.assert_mail("ann inbox old", "bob inbox welcome")
         self.assertEqual(await self.look_up(ANN, BOB, NEWER), [ANN, BOB, "waits"])
         await self.assert_state(DatabaseState.LACKS_MAIL)
-        if not SKIP_LONG:
-            self.purge_account((await self.store.accounts.read_account(BOB)).id)
-            await self.import_objects()
-            self.assert_mail("ann inbox old", "ann inbox later", "newer inbox welcome")
-            self.assertEqual(self.sql("TABLE awaited_addresses"), [])
+        self.purge_account((await self.store.accounts.read_account(BOB)).id)
+        await self.import_objects()
+        self.assert_mail("ann inbox old", "ann inbox later", "newer inbox welcome")
+        self.assertEqual(self.sql("TABLE awaited_addresses"), [])
 
-    @long
+    @long_test
     async def test_later_account_gets_its_password_quota_and_alias_but_no_forward_twice(self) -> None:
         await self.take_snapshot()
         abe = await self.create_account(ABE, aliases=[LATER])
@@ -110,7 +108,7 @@ class LaterMailTests(MergeCase):
         self.assertEqual(self.sql("TABLE forwards"), [])
         self.assertEqual((await self.store.accounts.read_account(ABE)).aliases, ())
 
-    @long
+    @long_test
     async def test_mail_waits_for_an_account_that_a_killed_import_has_created_without_its_settings(self) -> None:
         await self.take_snapshot()
         await self.create_account(BOB)
@@ -122,7 +120,7 @@ class LaterMailTests(MergeCase):
         await self.import_objects()
         self.assertEqual(await self.read_password(BOB), HASH)
 
-    @long
+    @long_test
     async def test_later_mail_of_an_account_that_is_deleted_in_the_old_copy_is_no_failure(self) -> None:
         await self.store.accounts.set_status(self.ann, AccountStatus.DELETED)
         self.sql("UPDATE accounts SET deleted_at = '2000-01-01' WHERE id > 0")
@@ -149,7 +147,7 @@ class LaterMailTests(MergeCase):
         self.assert_mail("ann inbox old", "ann inbox readable")
         await self.assert_state(DatabaseState.WRITER)
 
-    @long
+    @long_test
     async def test_later_mail_whose_body_arrives_after_the_import_comes_with_the_next(self) -> None:
         await self.take_snapshot()
         await self.deliver("late", is_uploaded=True)
@@ -163,7 +161,7 @@ class LaterMailTests(MergeCase):
         self.assertTrue((await self.import_objects()).complete)
         self.assert_mail("ann inbox old", "ann inbox late", "ann inbox punctual")
 
-    @long
+    @long_test
     async def test_operator_can_give_up_later_mail_whose_body_is_lost(self) -> None:
         await self.take_snapshot()
         await self.deliver("lost", is_uploaded=True)
@@ -172,7 +170,7 @@ class LaterMailTests(MergeCase):
         self.assertTrue((await self.import_objects(accepts_missing_parts=True)).problems)
         await self.assert_state(DatabaseState.WRITER)
 
-    @long
+    @long_test
     async def test_later_public_mailbox_of_a_domain_returns(self) -> None:
         await self.take_snapshot()
         owner = await self.store.accounts.create(f"{DOMAIN_OWNER_NAME}@example.org", None, [])
@@ -256,7 +254,7 @@ class PassedAddressTests(MergeCase):
         with self.assertRaises(Impossible):
             await self.store.grants.change_rights(inbox.id, HELP, RightsEdit.ADD, parse_rights("lr"), negative=False)
 
-    @long
+    @long_test
     async def test_passed_addresses_stay_given_up_after_a_second_restore_and_a_loss(self) -> None:
         await self.create_holders()
         await self.back_up()
@@ -269,7 +267,7 @@ class PassedAddressTests(MergeCase):
         await self.import_objects()
         await self.assert_given_up(HELP, NEWCOMER, SALES)
 
-    @long
+    @long_test
     async def test_restore_without_later_mail_marks_addresses_and_an_import_keeps_the_decision(self) -> None:
         await self.create_holders()
         await self.back_up()
@@ -292,7 +290,7 @@ class PassedAddressTests(MergeCase):
         self.assert_mail("ann inbox old", f"recovered-{parked.permanent_id[:8]} inbox welcome")
         self.assertEqual(await self.look_up(ANN), ["waits"])
 
-    @long
+    @long_test
     async def test_mail_follows_its_account_after_two_accounts_have_swapped_addresses(self) -> None:
         bob = await self.create_account(BOB)
         await self.take_snapshot()
@@ -304,7 +302,7 @@ class PassedAddressTests(MergeCase):
         self.assert_mail("ann inbox old", "ann inbox for the first account")
         self.assertEqual(await self.look_up(ANN, BOB), ["waits", "waits"])
 
-    @long
+    @long_test
     async def test_address_that_a_person_of_the_directory_had_lost_is_given_up_without_a_next_holder(self) -> None:
         abe = await self.create_account(ABE, make_marker("person-7", UNKNOWN_STAMP), aliases=[HELP, LATER])
         await self.store.accounts.add_alias(self.ann, SALES)
@@ -315,7 +313,7 @@ class PassedAddressTests(MergeCase):
         self.assertEqual(str((await self.import_objects()).notices).count(f"{HELP} may have passed"), 1)
         await self.assert_given_up(HELP)
 
-    @long
+    @long_test
     async def test_address_that_its_last_holder_has_freed_at_its_deletion_stays_with_the_earlier_one(self) -> None:
         abe = await self.create_account(ABE)
         for alias in (HELP, SALES):
@@ -330,7 +328,7 @@ class PassedAddressTests(MergeCase):
         await self.import_objects()
         await self.assert_given_up(HELP)
 
-    @long
+    @long_test
     async def test_undecided_address_is_given_up_again_for_each_of_its_holders(self) -> None:
         abe = await self.create_account(ABE, aliases=[HELP])
         await self.take_snapshot()
@@ -342,7 +340,7 @@ class PassedAddressTests(MergeCase):
         await self.import_objects()
         await self.assert_given_up(HELP, SALES)
 
-    @long
+    @long_test
     async def test_newcomer_after_a_restore_does_not_get_the_mail_that_was_left_out(self) -> None:
         await self.back_up()
         await self.create_account(NEWER)
@@ -353,7 +351,7 @@ class PassedAddressTests(MergeCase):
         self.assertEqual((await self.store.accounts.read_account(NEWER)).messages, 0)
         self.assertEqual(self.sql("SELECT count(*) FROM messages"), [(2,)])
 
-    @long
+    @long_test
     async def test_later_person_of_the_directory_who_signs_in_before_the_import_keeps_one_account(self) -> None:
         marker = make_marker("person-7", UNKNOWN_STAMP)
         await self.back_up()
@@ -364,7 +362,7 @@ class PassedAddressTests(MergeCase):
         self.assertEqual((await self.import_objects()).problems, [])
         self.assert_mail("ann inbox old", "newer inbox welcome")
 
-    @long
+    @long_test
     async def test_restore_names_the_forwards_that_had_ended(self) -> None:
         await self.store.accounts.set_forward(self.ann, ForwardRow(targets=(ForwardTarget("thief@example.net"),)))
         await self.back_up()
@@ -390,7 +388,7 @@ class EarlyAccountTests(MergeCase):
         self.assertEqual(await self.read_password(), "{BLF-CRYPT}new")
         await self.assert_state(DatabaseState.WRITER)
 
-    @long
+    @long_test
     async def test_early_account_with_a_disputed_or_deleted_address_inherits_no_mail(self) -> None:
         await self.store.accounts.mark_given_up(self.ann, ANN)
         bob = await self.create_account(BOB)

@@ -3,7 +3,7 @@
 from datetime import UTC, datetime, timedelta
 from shutil import rmtree
 from typing import Any
-from unittest import mock, skipIf
+from unittest import mock
 
 from sora.admin.backup import backup_location
 from sora.core.errors import ObjectStoreUnavailable
@@ -20,11 +20,9 @@ from sora.recovery.states import DatabaseState
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import FlagChange, NewMailbox
 from sora.storage.postgres.maintenance.journal import PostgresJournal
-from tests.faults.environment import SKIP_LONG
 from tests.integration.database import server
 from tests.integration.recovery.installation import ANN, BOB, HASH, NOBODY, InstallationCase, run_in_host
-
-long = skipIf(SKIP_LONG, SKIP_LONG)
+from tests.long import long_test
 
 
 class LostDatabaseTests(InstallationCase):
@@ -51,7 +49,7 @@ class LostDatabaseTests(InstallationCase):
         self.assertEqual(await self.store.checks.find_contradictions(), [])
         await self.assert_state(DatabaseState.WRITER)
 
-    @long
+    @long_test
     async def test_second_loss_brings_no_deleted_mail_or_purged_account_back(self) -> None:
         bob = await self.create_account(BOB)
         await self.deliver("purged", to=BOB, is_uploaded=True)
@@ -91,7 +89,7 @@ class LostDatabaseTests(InstallationCase):
         self.assertEqual((total.messages, total.problems, total.complete), (0, [], True))
         self.assert_mail()
 
-    @long
+    @long_test
     async def test_lost_host_returns_from_the_backup_alone_without_a_warning(self) -> None:
         await self.deliver("uploaded", is_uploaded=True)
         await self.back_up()
@@ -134,7 +132,7 @@ class ReplacedDatabaseTests(InstallationCase):
         await self.write_journal()
         await self.expunge("deleted")
         self.purge_account(gone)
-        for _ in range(1 if SKIP_LONG else 2):
+        for _ in range(2):
             result = await self.restore(replace=True)
             self.assert_mail("ann inbox later", "ann inbox old", "ann work filed", "bob inbox welcome")
             self.assertEqual([row.address for row in await self.store.accounts.list_accounts()], [ANN, BOB])
@@ -169,7 +167,7 @@ class ReplacedDatabaseTests(InstallationCase):
         self.assert_mail("ann inbox of the writer", "ann inbox of the copy")
         self.assertEqual((await self.list_journal()).list_saved_copies(), [])
 
-    @long
+    @long_test
     async def test_latest_point_of_the_writer_itself_keeps_the_mail_that_no_segment_had(self) -> None:
         await self.expunge("old")
         await self.write_journal()
@@ -184,13 +182,12 @@ class ReplacedDatabaseTests(InstallationCase):
         self.assertIn("--discard-orphans", result.not_restored[-1])
         self.assert_mail("ann inbox old")
         await self.assert_state(DatabaseState.WRITER)
-        if not SKIP_LONG:
-            await self.restore(replace=True)
-            self.assert_mail("ann inbox old")
+        await self.restore(replace=True)
+        self.assert_mail("ann inbox old")
         await self.import_objects()
         self.assert_mail("ann inbox left out", "ann inbox old")
 
-    @long
+    @long_test
     async def test_message_that_was_deleted_before_the_backup_and_restored_after_it_is_kept(self) -> None:
         [(date,)] = self.sql("SELECT internal_date FROM messages")
         await self.expunge("old")
@@ -202,7 +199,7 @@ class ReplacedDatabaseTests(InstallationCase):
         await self.expunge("old")
         self.assertEqual((await self.import_objects()).messages, 0)
 
-    @long
+    @long_test
     async def test_mail_that_a_restore_has_kept_and_that_was_deleted_then_stays_deleted_in_the_next(self) -> None:
         await self.back_up()
         await self.store.mailboxes.create(self.ann, NewMailbox("Taxes"))
@@ -213,7 +210,7 @@ class ReplacedDatabaseTests(InstallationCase):
         self.assert_mail("ann inbox old")
         self.assertEqual(self.sql("SELECT name FROM mailboxes"), [("INBOX",)])
 
-    @long
+    @long_test
     async def test_purged_account_that_has_returned_gets_only_mail_from_after_its_return(self) -> None:
         await self.back_up()
         await self.deliver("purged")
@@ -224,7 +221,7 @@ class ReplacedDatabaseTests(InstallationCase):
         await self.restore(replace=True)
         self.assert_mail("ann inbox new", "ann inbox old")
 
-    @long
+    @long_test
     async def test_damaged_database_gets_what_the_journal_has_and_without_a_journal_needs_consent(self) -> None:
         await self.back_up()
         await self.deliver("later")
@@ -272,10 +269,9 @@ class ReplacedDatabaseGuardTests(InstallationCase):
             await self.restore(replace=True, at=await self.write_journal() + timedelta(hours=1))
 
 
+@long_test
 class NumberTests(InstallationCase):
     """Clients know the UIDs and modseqs of the replaced database."""
-
-    skip = SKIP_LONG or None
 
     async def fill_installation(self) -> None:
         await super().fill_installation()
@@ -336,30 +332,30 @@ class InterruptionTests(InstallationCase):
         with self.assertRaisesRegex(BackupFailed, "--replace"):
             await self.restore()
 
-    @long
+    @long_test
     async def test_restore_is_repeated_after_an_interruption_of_the_loading(self) -> None:
         await self.assert_repetition_completes(DumpLoader, "commit", replace=True)
 
-    @long
+    @long_test
     async def test_restore_is_continued_before_it_has_recorded_the_other_states(self) -> None:
         await self.assert_repetition_completes(PostgresJournal, "save_unmerged_state")
 
-    @long
+    @long_test
     async def test_restore_is_continued_before_it_has_compared_the_addresses(self) -> None:
         await self.assert_repetition_completes(StateMerge, "review_addresses")
 
     async def test_restore_is_continued_after_half_of_the_merge(self) -> None:
         await self.assert_repetition_completes(StateMerge, "_report_account")
 
-    @long
+    @long_test
     async def test_restore_is_repeated_from_the_start_after_half_of_the_merge(self) -> None:
         await self.assert_repetition_completes(StateMerge, "_report_account", replace=True)
 
-    @long
+    @long_test
     async def test_restore_is_continued_before_it_has_begun_its_timeline(self) -> None:
         await self.assert_repetition_completes(TakeOver, "begin_timeline")
 
-    @long
+    @long_test
     async def test_database_that_is_lost_again_before_its_base_returns_from_the_earlier_timeline(self) -> None:
         await self.deliver("later")
         await self.write_journal()
@@ -375,7 +371,7 @@ class InterruptionTests(InstallationCase):
         await self.import_objects(accepts_missing_parts=True)
         self.assert_mail("ann inbox old", "ann inbox later")
 
-    @long
+    @long_test
     async def test_import_into_an_empty_database_is_continued_by_the_next(self) -> None:
         await self.lose_database()
         with mock.patch.object(TakeOver, "run", side_effect=InterruptedError), self.assertRaises(InterruptedError):
@@ -417,17 +413,17 @@ class DamagedJournalTests(InstallationCase):
         await self.stored.put(self.keys[1], (await self.stored.get(self.keys[1]))[:-1])
         await self.assert_only_the_operator_gives_up("is damaged")
 
-    @long
+    @long_test
     async def test_segment_with_the_content_of_another_is_given_up_only_by_the_operator(self) -> None:
         await self.stored.put(self.keys[1], await self.stored.get(self.keys[0]))
         await self.assert_only_the_operator_gives_up("content of another object")
 
-    @long
+    @long_test
     async def test_missing_part_is_given_up_only_by_the_operator(self) -> None:
         await self.stored.delete((await self.list_keys(names.PARTS_PREFIX))[:1])
         await self.assert_only_the_operator_gives_up("which is missing")
 
-    @long
+    @long_test
     async def test_exchanged_part_is_given_up_only_by_the_operator(self) -> None:
         first, second, *_ = await self.list_keys(names.PARTS_PREFIX)
         await self.stored.put(first, await self.stored.get(second))
@@ -442,7 +438,7 @@ class DamagedJournalTests(InstallationCase):
         self.assertIn("an older base has replaced it", total.notices[0])
         self.assert_mail("ann inbox old", "ann inbox first", "ann inbox second", "ann inbox third")
 
-    @long
+    @long_test
     async def test_without_any_base_only_a_backup_helps(self) -> None:
         await self.back_up()
         await self.deliver("lost")
@@ -455,7 +451,7 @@ class DamagedJournalTests(InstallationCase):
         self.assertIn("later changes of addresses", str(result.not_restored))
         self.assert_mail("ann inbox old", "ann inbox first", "ann inbox second", "ann inbox third")
 
-    @long
+    @long_test
     async def test_restore_without_later_mail_gets_past_a_damaged_segment(self) -> None:
         await self.stored.put(self.keys[1], b"damaged")
         await self.lose_database()

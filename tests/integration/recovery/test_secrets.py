@@ -1,14 +1,12 @@
 """The object store has no secret in the clear, and passwords return only with a backup or a key of the operator."""
 
-from unittest import skipIf
-
 from sora.core.password_marker import make_marker
 from sora.recovery.errors import BackupFailed
 from sora.recovery.journal import content, names
 from sora.storage.interfaces.second_factors import FactorKind, NewFactor
 from sora.storage.seal import SealingKeyMissing
-from tests.faults.environment import SKIP_LONG
 from tests.integration.recovery.installation import ANN, BACKUP_KEY, BOB, HASH, SEALING_KEY, InstallationCase
+from tests.long import long_test
 
 CARL = "carl@example.org"
 SECRET = "very secret"
@@ -55,7 +53,7 @@ class BackupKeyTests(SecretCase):
     async def test_key_of_the_backups_opens_the_secrets(self) -> None:
         await self.assert_secrets_return()
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_another_key_opens_nothing(self) -> None:
         await self.lose_database()
         self.settings = BACKUP_KEY.replace("07", "08")

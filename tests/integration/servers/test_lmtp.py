@@ -24,7 +24,8 @@ from sora.net.timer_wheel import TimerWheel
 from sora.net.tls import ServerCertificates, ensure_self_signed
 from sora.servers.lmtp import IDLE_TIMEOUT, PRIVATE_NETWORKS, LmtpFactory, LmtpServices
 from sora.storage.interfaces.model import FetchWant, NewMailbox
-from tests.memory.store import MemoryObjects, MemoryStore
+from tests.memory.store import MemoryStore
+from tests.memory_objects import MemoryObjects
 from tests.unit.mail.delivery.deliver_case import examine
 
 reactor: Any = _reactor

@@ -2,12 +2,11 @@
 
 import imaplib
 from typing import Any
-from unittest import skipIf
 
 from sora.core.listening import TcpAddress
-from tests.faults.environment import SKIP_LONG
 from tests.integration.serving import ANNA, HOST, PASSWORD, ServiceTests, in_thread, message
 from tests.integration.webmail.admin_page_user import KEY, TABLE, AdminPageTests, AdminPageUser, send
+from tests.long import long_test
 
 WEBMAIL = f"""
 [servers.http_user_api]
@@ -71,7 +70,7 @@ class SessionTests(ServiceTests):
 
 
 class DailyTaskTests(AdminPageTests):
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_administrator_of_a_domain_does_the_daily_tasks_on_the_page_alone(self) -> None:
         def work(user: AdminPageUser) -> None:
             for email in (BEN, BOSS, ZOE):
@@ -181,7 +180,7 @@ class DailyTaskTests(AdminPageTests):
 
 
 class MistakeTests(AdminPageTests):
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_page_with_an_api_key_saves_nothing_that_is_refused_outdated_or_mistyped(self) -> None:
         def work(user: AdminPageUser) -> None:
             user.open_page()

@@ -4,12 +4,11 @@ import http.server
 import threading
 import time
 from typing import Any
-from unittest import skipIf
 
-from tests.faults.environment import SKIP_LONG
 from tests.integration.serving import ANNA, PASSWORD
 from tests.integration.webmail.browser import LIMIT
 from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser, write_import
+from tests.long import long_test
 
 ONE = "Message-ID: <one@example.net>\r\n"
 END_SIGN_IN = "fetch('/webmail/session', { method: 'DELETE' }).then(() => 1)"
@@ -141,7 +140,7 @@ class ReadingTests(WebmailTests):
 
         await self.visit(visit)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_webmail_still_shows_new_mail_after_the_user_signs_in_again(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.answers.deliver(make_message("before"))
@@ -159,7 +158,7 @@ class ReadingTests(WebmailTests):
 
         await self.visit(visit)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_webmail_can_archive_a_conversation_by_keyboard_and_undo_it(self) -> None:
         def visit(user: WebmailUser) -> None:
             for subject in ("first", "second"):
@@ -298,7 +297,7 @@ class SlowNetworkTests(WebmailTests):
 
         await self.visit(visit)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_webmail_user_can_log_in_again_after_a_lost_jmap_response(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.hold_answer("Identity/get")

@@ -3,13 +3,12 @@
 import json
 from pathlib import Path
 from typing import Any
-from unittest import skipIf
 
 from sora.servers.webmail.files import OWN_FOLDER
-from tests.faults.environment import SKIP_LONG
 from tests.integration.serving import ANNA
 from tests.integration.webmail.test_webmail import make_message
 from tests.integration.webmail.webmail_user import TABLE, WebmailTests, WebmailUser, write_import
+from tests.long import long_test
 from tests.unit.webmail.script_reading import read_language
 from tests.unit.webmail.test_texts import LANGUAGES
 
@@ -41,7 +40,7 @@ def call(user: WebmailUser, module: str, expression: str) -> Any:
 class AppearanceTests(WebmailTests):
     needs_complete_browser = True
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_webmail_shows_the_configured_branding(self) -> None:
         logo = Path(self.mktemp() + ".svg").absolute()
         logo.write_bytes((OWN_FOLDER / "icon.svg").read_bytes().replace(b"0 0 32 32", b"0 0 64 32"))

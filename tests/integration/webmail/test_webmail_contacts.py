@@ -2,12 +2,11 @@
 
 import json
 from typing import Any
-from unittest import skipIf
 
-from tests.faults.environment import SKIP_LONG
 from tests.integration.webmail.test_webmail import PictureServer, make_message
 from tests.integration.webmail.test_webmail_settings import TYPE
 from tests.integration.webmail.webmail_user import TABLE, WebmailTests, WebmailUser, write_import
+from tests.long import long_test
 
 GOOGLE = """First Name,Last Name,Birthday,Notes,Labels,E-mail 1 - Label,E-mail 1 - Value,Phone 1 - Label,\
 Phone 1 - Value,Address 1 - Label,Address 1 - Street,Address 1 - City
@@ -160,7 +159,7 @@ class WebmailContactTests(WebmailTests):
         user.browser.run(CHOOSE_FILE % json.dumps(["club.csv", text]))
         user.wait_for_text(preview)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_webmail_can_import_and_export_contacts_as_vcard_or_csv(self) -> None:
         def visit(user: WebmailUser) -> None:
             def run(function: str, data: bytes, more: str = "") -> Any:

@@ -6,14 +6,13 @@ import json
 import zipfile
 from email import message_from_bytes, policy
 from typing import Any
-from unittest import skipIf
 
-from tests.faults.environment import SKIP_LONG
 from tests.faults.test_case_relay import SmtpSink
 from tests.integration.serving import ANNA, fetched
 from tests.integration.webmail.test_webmail import ONE, make_message
 from tests.integration.webmail.test_webmail_writing import PASTE, RELAY, write_subject
 from tests.integration.webmail.webmail_user import TABLE, WebmailTests, WebmailUser, write_import
+from tests.long import long_test
 from tests.unit.mime.test_wrapped import ENTITY, WINMAIL, write_signed
 
 HTML = "Content-Type: text/html; charset=utf-8\r\n"
@@ -222,7 +221,7 @@ class CorrespondenceTests(WebmailTests):
             draft = {"isPlain": True, "text": text, "subject": "Re: attached", "references": [], "attachments": []}
             self.assertIs(bool(self.call(user, "writing/reminders.js", f"findReminder({json.dumps(draft)})")), is_asked)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_webmail_user_can_reply_between_quoted_lines_and_format_the_text(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.answers.deliver(make_message("Questions", QUESTIONS, more=HTML))
@@ -326,7 +325,7 @@ class CorrespondenceTests(WebmailTests):
                 self.call(user, "views/sender-warnings.js", f"failsDmarc({json.dumps(email)})"), fails, fields
             )
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_webmail_handles_special_mail_such_as_tnef_attachments_and_invitations(self) -> None:
         files = write_parts(
             ("application/ms-tnef; name=winmail.dat", WINMAIL),

@@ -1,10 +1,9 @@
 """What the webmail's actions and their undoing do if another client interferes, or an answer is lost."""
 
 from typing import Any
-from unittest import skipIf
 
-from tests.faults.environment import SKIP_LONG
 from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser, write_import
+from tests.long import long_test
 
 MODULES = [
     "store.js",
@@ -157,7 +156,7 @@ SCRIPT = """Promise.all([%s]).then(async (modules) => {
 })"""
 
 
-@skipIf(SKIP_LONG, SKIP_LONG)
+@long_test
 class InterruptedActionTests(WebmailTests):
     async def test_webmail_can_delete_mail_and_undo_the_deletion_despite_changes_by_other_clients(self) -> None:
         def visit(user: WebmailUser) -> None:

@@ -6,17 +6,16 @@ import time
 from collections.abc import Callable
 from email import message_from_bytes, policy
 from typing import Any
-from unittest import skipIf
 
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.protocols.jmap.limits import JmapLimits
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
-from tests.faults.environment import SKIP_LONG
 from tests.faults.test_case_relay import SmtpSink
 from tests.integration.serving import ANNA, HOST, PASSWORD, PASSWORD_HASH, TIMEOUT
 from tests.integration.webmail.test_webmail import ONE, make_message
 from tests.integration.webmail.test_webmail_settings import TYPE
 from tests.integration.webmail.webmail_user import TABLE, WebmailTests, WebmailUser, write_import
+from tests.long import long_test
 
 TEAM = "team@example.org"
 SHARING = """
@@ -116,7 +115,7 @@ class FolderTests(WebmailTests):
 class ListTests(FolderTests):
     """A user who organises mail."""
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_webmail_applies_bulk_actions_to_a_whole_folder_or_to_all_search_results(self) -> None:
         announce = JmapLimits.to_json
         self.patch(JmapLimits, "to_json", lambda limits: announce(limits) | {"maxObjectsInSet": 25})
@@ -193,7 +192,7 @@ class ListTests(FolderTests):
 
         await self.visit(visit)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_webmail_warns_if_another_client_expunges_messages_while_they_are_being_archived(self) -> None:
         announce = JmapLimits.to_json
         self.patch(JmapLimits, "to_json", lambda limits: announce(limits) | {"maxObjectsInSet": 25})
@@ -221,7 +220,7 @@ class ListTests(FolderTests):
 
         await self.visit(visit)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_webmail_searches_the_folder_and_the_person_that_the_user_means(self) -> None:
         def visit(user: WebmailUser) -> None:
             with self.connect() as client:
@@ -246,7 +245,7 @@ class ListTests(FolderTests):
         await self.create_team()
         await self.visit(visit)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_webmail_user_can_sort_the_message_list_and_collapse_folders(self) -> None:
         def choose_view(user: WebmailUser, label: str) -> None:
             user.click("Sort and view")
@@ -323,7 +322,7 @@ class ListTests(FolderTests):
         await self.create_team()
         await self.visit(visit)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_webmail_offers_only_the_actions_that_the_acl_of_a_shared_folder_allows(self) -> None:
         await self.create_team()
 

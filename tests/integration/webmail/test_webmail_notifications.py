@@ -6,17 +6,16 @@ import queue
 import re
 from collections.abc import Mapping
 from typing import Any
-from unittest import skipIf
 
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from sora.relay.push_service import PushServiceClient
 from sora.storage.interfaces.push_subscriptions import PushSubscription
-from tests.faults.environment import SKIP_LONG
 from tests.integration.serving import ANNA, TIMEOUT
 from tests.integration.webmail.test_webmail import END_SIGN_IN, make_message
 from tests.integration.webmail.webmail_user import TABLE, WebmailTests, WebmailUser, write_import
+from tests.long import long_test
 
 PUSH_HOST = "127.0.0.1:9"
 CLIENT_KEY = ec.derive_private_key(7, ec.SECP256R1()).public_key()
@@ -50,7 +49,7 @@ class WebPushPageTests(WebmailTests):
     needs_complete_browser = True
     tables = f'{TABLE}\n[web_push]\nallowed_hosts = ["{PUSH_HOST}"]\n'
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_browser_shows_a_push_notification_for_new_mail_while_the_webmail_is_closed(self) -> None:
         sent: queue.Queue[Mapping[str, Any]] = queue.Queue()
 

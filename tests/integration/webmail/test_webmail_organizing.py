@@ -3,13 +3,12 @@
 import json
 from email import message_from_bytes, policy
 from typing import Any
-from unittest import skipIf
 
-from tests.faults.environment import SKIP_LONG
 from tests.integration.serving import ANNA, fetched
 from tests.integration.webmail.test_webmail import ONE, make_message
 from tests.integration.webmail.test_webmail_lists import REPLY, TEAM, FolderTests
 from tests.integration.webmail.webmail_user import WebmailUser, write_import
+from tests.long import long_test
 
 REQUESTS_MAX = 10
 """Requests of a returning visitor before the inbox appears, with the page itself and all cached files."""
@@ -112,7 +111,7 @@ class OrganizingTests(FolderTests):
         self.answers.deliver(make_message("Welcome"))
         self.wait_for_count("INBOX", 2)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_webmail_user_can_label_mail_apply_a_new_rule_and_block_a_sender(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.append("INBOX", make_message("Offer"), make_message("News").replace(b"bob@", b"carl@"))
@@ -196,7 +195,7 @@ class OrganizingTests(FolderTests):
         self.wait_for_count("Sales", 1, address=TEAM)
         user.wait("!document.querySelector('.composer')")
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_webmail_exchanges_read_receipts_and_shows_the_team_an_answer_from_its_address(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.append("INBOX", make_message("Contract", more=ASKING), make_message("Advert", more=ASKING + REPLY))
@@ -252,7 +251,7 @@ class OrganizingTests(FolderTests):
         await self.create_team()
         await self.visit(visit)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_draft_that_was_changed_in_two_tabs_is_sent_again_only_after_a_question(self) -> None:
         def change_draft(user: WebmailUser, text: str) -> None:
             self.type_into(user, "textarea.text", text)

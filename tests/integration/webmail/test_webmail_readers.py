@@ -3,15 +3,14 @@
 import json
 from email import message_from_bytes, policy
 from typing import Any
-from unittest import skipIf
 
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
-from tests.faults.environment import SKIP_LONG
 from tests.integration.serving import ANNA, PASSWORD_HASH, fetched
 from tests.integration.webmail.test_webmail import ONE, make_message
 from tests.integration.webmail.test_webmail_contacts import CHOOSE_FILE
 from tests.integration.webmail.test_webmail_lists import REPLY, TEAM, FolderTests
 from tests.integration.webmail.webmail_user import WebmailUser, write_import
+from tests.long import long_test
 
 MODULES = [
     *("templates.js", "content/calendar.js", "invitations/card.js", "invitations/repetition.js", "views/avatar.js"),
@@ -244,7 +243,7 @@ class ReaderTests(FolderTests):
         await self.create_team()
         await self.visit(visit)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_webmail_user_can_correct_columns_and_merge_and_delete_several_contacts(self) -> None:
         def wait_for_list(user: WebmailUser, *names: str) -> None:
             shown = "[...document.querySelectorAll('.contact-list bdi')].map((one) => one.textContent).join()"

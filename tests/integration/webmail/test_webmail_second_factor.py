@@ -1,14 +1,12 @@
 """A user adds and proves second factors in a real browser, which has a virtual passkey."""
 
-from unittest import skipIf
-
 import pyotp
 from twisted.internet import reactor
 from twisted.internet.threads import blockingCallFromThread
 
-from tests.faults.environment import SKIP_LONG
 from tests.integration.serving import ANNA, HOST, PASSWORD
 from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser
+from tests.long import long_test
 
 AUTHENTICATOR = {"protocol": "ctap2", "transport": "usb", "automaticPresenceSimulation": True}
 
@@ -49,7 +47,7 @@ class WebmailSecondFactorTests(WebmailTests):
 
         await self.visit(visit)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_webmail_offers_app_passwords_after_mandatory_two_factor_setup(self) -> None:
         def visit(user: WebmailUser) -> None:
             factors, domain = self._sora.roles.storage.store.second_factors, ANNA.partition("@")[2]

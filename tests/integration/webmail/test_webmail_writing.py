@@ -5,13 +5,12 @@ from datetime import UTC, datetime
 from email import message_from_bytes, policy
 from email.utils import parsedate_to_datetime
 from typing import Any
-from unittest import skipIf
 from urllib.parse import quote
 
-from tests.faults.environment import SKIP_LONG
 from tests.faults.test_case_relay import SmtpSink
 from tests.integration.webmail.test_webmail import ONE, make_message
 from tests.integration.webmail.webmail_user import TABLE, WebmailTests, WebmailUser, write_import
+from tests.long import long_test
 
 RELAY = """
 [relay]
@@ -182,7 +181,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_webmail_shows_an_error_and_retries_if_the_server_is_unreachable_at_page_load(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.answers.deliver(make_message("Waiting"))
@@ -411,7 +410,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_back_button_on_a_phone_closes_the_webmail_editor_and_keeps_the_draft(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.answers.deliver(make_message("Thursday?", more=ONE))
@@ -452,7 +451,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_webmail_can_resend_a_reply_after_the_user_undoes_sending(self) -> None:
         def visit(user: WebmailUser) -> None:
             text = "<p>Shall we <b>meet</b>?</p>"

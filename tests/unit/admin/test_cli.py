@@ -25,7 +25,9 @@ from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.checks import CheckFinding, IdSlice
 from sora.storage.interfaces.journal import JournalRecord
 from sora.storage.interfaces.model import BodyRef
-from tests.memory.store import MemoryObjects, MemoryStore, UncachedBodyReader
+from tests.memory.store import MemoryStore
+from tests.memory_objects import MemoryObjects
+from tests.uncached_reader import UncachedBodyReader
 
 USER = "user@example.com"
 CONFIG = "[auth]\nbcrypt_cost = 10\n"

@@ -10,7 +10,8 @@ from sora.certificates.certificate_directory import CertificateDirectory
 from sora.certificates.pair import make_pair_path
 from sora.certificates.vault import PrivateKeyVault
 from sora.storage.interfaces.certificates import CertificateRow
-from tests.memory.store import MemoryObjects, MemoryStore
+from tests.memory.store import MemoryStore
+from tests.memory_objects import MemoryObjects
 
 NAME = "mail.example.org"
 

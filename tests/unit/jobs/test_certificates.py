@@ -13,7 +13,8 @@ from sora.certificates.pair import make_pair_path
 from sora.core.errors import ObjectStoreUnavailable
 from sora.jobs.certificates import CertificateMirror
 from sora.storage.interfaces.certificates import CertificateRow
-from tests.memory.store import MemoryObjects, MemoryStore
+from tests.memory.store import MemoryStore
+from tests.memory_objects import MemoryObjects
 
 
 class CertificateMirrorTests(unittest.TestCase):

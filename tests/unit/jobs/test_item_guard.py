@@ -10,7 +10,8 @@ from sora import aio
 from sora.core.errors import Busy, DatabaseUnavailable, ObjectStoreUnavailable
 from sora.jobs.item_guard import PROBE_PAUSES, ObjectAccess, StoreOutage
 from sora.jobs.worker import ALL_WORK, BackgroundWorker
-from tests.memory.store import MemoryObjects, MemoryStore
+from tests.memory.store import MemoryStore
+from tests.memory_objects import MemoryObjects
 
 REFUSED = ObjectStoreUnavailable("403")
 

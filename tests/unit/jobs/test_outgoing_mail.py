@@ -36,8 +36,10 @@ from sora.storage.interfaces.model import NewMailbox
 from sora.storage.interfaces.outbox import DsnOptions, NewOutgoing, OutboxState, OutgoingMessage, OutgoingReason
 from tests.contract.mail import message, new_body
 from tests.contract.outbox import outgoing
-from tests.memory.store import MemoryObjects, MemoryStore, UncachedBodyReader
+from tests.memory.store import MemoryStore
+from tests.memory_objects import MemoryObjects
 from tests.metric_values import read_metric
+from tests.uncached_reader import UncachedBodyReader
 
 Answer = Callable[[OutgoingLetter], "Deferred[CarrierAccepted]"]
 

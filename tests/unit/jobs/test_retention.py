@@ -8,7 +8,8 @@ from sora.core.errors import Busy
 from sora.core.ids import MailboxId
 from sora.jobs.retention import DayKeeper, Expirer
 from sora.storage.postgres.mail.retention import ExpiryResult, MessageAgeLimits
-from tests.memory.store import MemoryObjects, MemoryStore
+from tests.memory.store import MemoryStore
+from tests.memory_objects import MemoryObjects
 
 AGES = MessageAgeLimits(86_400.0)
 

@@ -18,7 +18,8 @@ from sora.jobs.upload import Uploader
 from sora.observe import metrics
 from sora.observe.meters import read_value
 from sora.storage.interfaces.model import BodyRef, ClaimedUpload
-from tests.memory.store import MemoryObjects, MemoryStore
+from tests.memory.store import MemoryStore
+from tests.memory_objects import MemoryObjects
 
 
 class FakeBodies:

@@ -11,7 +11,9 @@ from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.mail.selected.mailbox_state_cache import MailboxStateCache
 from sora.storage.interfaces.model import Actor, MailboxRow
 from tests.contract.mail import new_message
-from tests.memory.store import MemoryObjects, MemoryStore, UncachedBodyReader
+from tests.memory.store import MemoryStore
+from tests.memory_objects import MemoryObjects
+from tests.uncached_reader import UncachedBodyReader
 
 
 class RecordingProxy:

@@ -18,7 +18,7 @@ from sora.recovery.database import BackupHistory, DatabaseFacts
 from sora.storage.packs import PackMember, encode_pack, make_pack_key
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from tests.inline_threads import InlineThreads
-from tests.memory.store import MemoryObjects
+from tests.memory_objects import MemoryObjects
 
 T = TypeVar("T")
 KEY = bytes(range(32))

@@ -12,7 +12,7 @@ from sora import aio
 from sora.recovery.backup.repository import CHUNK_MAX, Backup, BackupRepository, read_chunk
 from sora.recovery.errors import BackupFailed
 from tests.inline_threads import InlineThreads
-from tests.memory.store import MemoryObjects
+from tests.memory_objects import MemoryObjects
 
 T = TypeVar("T")
 KEY = bytes(range(32))

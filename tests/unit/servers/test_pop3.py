@@ -30,8 +30,10 @@ from sora.protocols.sasl import passwords
 from sora.servers.pop3 import Pop3Factory, Pop3Protocol, Pop3Services
 from sora.storage.interfaces.model import Actor, FetchWant, FlagChange, NewMailbox
 from tests.contract.mail import new_message
-from tests.memory.store import MemoryObjects, MemoryStore, UncachedBodyReader
+from tests.memory.store import MemoryStore
+from tests.memory_objects import MemoryObjects
 from tests.metric_values import read_metric
+from tests.uncached_reader import UncachedBodyReader
 from tests.unit.auth.test_login import COST, FakeHashing
 from tests.unit.mail.fixture import RecordingProxy
 

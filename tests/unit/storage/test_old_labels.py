@@ -10,7 +10,7 @@ from sora.storage.packing import PackingObjectStore
 from sora.storage.packs import PackMember
 from sora.storage.seal import SealedObjectStore
 from tests import old_labels
-from tests.memory.store import MemoryObjects
+from tests.memory_objects import MemoryObjects
 from tests.old_labels import LABEL, NAME, PACK_KEY, PACKED_KEYS
 
 

@@ -3,14 +3,13 @@
 import os
 import shutil
 import time
-from unittest import skipIf
 
 from sora.recovery.catalogue.remains import list_catalogue_names
 from sora.recovery.states import DatabaseState
-from tests.faults.environment import SKIP_LONG
 from tests.integration.recovery.catalogue.contents import describe_accounts
 from tests.integration.recovery.catalogue.saved_bucket import DATABASE, EXPECTED, SavedBucket
 from tests.integration.recovery.installation import BOB, SEALING_KEY, InstallationCase
+from tests.long import long_test
 
 OLGA = "olga@example.org"
 LOSE_LATER_MAIL = """
@@ -71,7 +70,7 @@ class UpgradeTests(InstallationCase):
         self.sql("""UPDATE keys SET value = '{"mark": 1}' WHERE name = 'catalogue state'""")
         await self.assert_state(DatabaseState.WAITING)
 
-    @skipIf(SKIP_LONG, SKIP_LONG)
+    @long_test
     async def test_database_that_is_lost_before_the_first_base_is_rebuilt_from_the_catalogue(self) -> None:
         await self.become_its_database()
         await self.open_writer().write_segment()

@@ -25,7 +25,7 @@ from sora.recovery.backup.repository import BackupRepository
 from sora.recovery.errors import BackupFailed
 from sora.storage.disk.root_access import FileOwner
 from tests.inline_threads import InlineThreads
-from tests.memory.store import MemoryObjects
+from tests.memory_objects import MemoryObjects
 
 POSTFIX = '[servers.lmtp]\naddr = "unix:/var/spool/postfix/sora/lmtp"\n'
 STATE = '[embedded]\nstate = "/var/lib/sora"\n'

@@ -10,7 +10,7 @@ from twisted.internet.defer import fail
 from sora.core.errors import ObjectStoreUnavailable
 from sora.net.tls import ensure_self_signed
 from sora.storage.postgres.connection import trust
-from tests.memory.store import MemoryObjects
+from tests.memory_objects import MemoryObjects
 from tests.unit.admin.test_cli import CliTestCase
 from tests.unit.net.authorities import LEAF, MIDDLE
 

@@ -14,7 +14,9 @@ from sora.mail.reading.message_reader import MessageReader
 from sora.mail.selected.mailbox_state_cache import MailboxStateCache
 from sora.storage.interfaces.model import FlagChange, NewMailbox
 from tests.contract.mail import new_message
-from tests.memory.store import MemoryObjects, MemoryStore, UncachedBodyReader
+from tests.memory.store import MemoryStore
+from tests.memory_objects import MemoryObjects
+from tests.uncached_reader import UncachedBodyReader
 
 
 class AccountViewTests(unittest.SynchronousTestCase):

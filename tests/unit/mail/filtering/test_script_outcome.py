@@ -16,7 +16,7 @@ from sora.mime.originators import read_originators
 from sora.sieve.compile import compile_script
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.outbox import OutgoingMessage, OutgoingReason
-from tests.memory.store import UncachedBodyReader
+from tests.uncached_reader import UncachedBodyReader
 from tests.unit.mail.filtering.test_filing import ANN, MAIL, FilingCase
 
 

@@ -5,7 +5,8 @@ from twisted.trial import unittest
 
 from sora import aio
 from sora.mail.storing.uploaded_blobs import BlobKeeper
-from tests.memory.store import MemoryObjects, MemoryStore
+from tests.memory.store import MemoryStore
+from tests.memory_objects import MemoryObjects
 
 
 class BlobKeeperTests(unittest.SynchronousTestCase):

@@ -19,7 +19,8 @@ from sora.migration.bulk_run import BulkRun
 from sora.migration.maildir import export_account, export_mailbox, import_account, import_mailbox
 from sora.storage.interfaces.model import MailboxRow
 from tests.integration.admin.dovecot_maildir import MaildirBuilder
-from tests.memory.store import MemoryObjects, MemoryStore
+from tests.memory.store import MemoryStore
+from tests.memory_objects import MemoryObjects
 
 ANN = "ann@example.org"
 T = TypeVar("T")

@@ -30,7 +30,9 @@ from sora.servers.http.connection_limits import HttpConnectionLimits
 from sora.servers.http.server import ApiFactory
 from sora.storage.interfaces.api_keys import ApiKeyAccess, NewApiKey
 from sora.storage.interfaces.schema import SchemaStatus
-from tests.memory.store import MemoryObjects, MemoryStore, UncachedBodyReader
+from tests.memory.store import MemoryStore
+from tests.memory_objects import MemoryObjects
+from tests.uncached_reader import UncachedBodyReader
 
 HERE: Final = IPv4Address("TCP", "127.0.0.1", 40_000)
 KEY: Final = "a key of the configuration"

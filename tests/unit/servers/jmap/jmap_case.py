@@ -19,7 +19,8 @@ from sora.servers.jmap.table import CAPABILITIES
 from sora.servers.user_api.calls import UserApiCallHandler
 from sora.servers.user_api.factory import UserApi, UserApiFactory
 from sora.servers.user_api.table import OPERATIONS
-from tests.memory.store import MemoryObjects, UncachedBodyReader
+from tests.memory_objects import MemoryObjects
+from tests.uncached_reader import UncachedBodyReader
 from tests.unit.servers.admin_api.api_case import HttpResponse
 from tests.unit.servers.user_api.user_api_case import ANN, PASSWORD, UserApiTestCase, in_thread
 

@@ -43,7 +43,9 @@ from sora.servers.user_api.factory import UserApi, UserApiFactory
 from sora.servers.user_api.table import OPERATIONS
 from sora.sieve.compile import EXTENSIONS
 from sora.storage.interfaces.model import NewMailbox
-from tests.memory.store import MemoryObjects, MemoryStore, UncachedBodyReader
+from tests.memory.store import MemoryStore
+from tests.memory_objects import MemoryObjects
+from tests.uncached_reader import UncachedBodyReader
 from tests.unit.auth.test_login import COST, FakeHashing
 from tests.unit.servers.admin_api.api_case import HERE, HttpResponse, parse_responses, request
 

@@ -22,7 +22,7 @@ from sora.servers.jmap.calls import budget
 from sora.servers.jmap.calls.budget import SMALL_READING_MAX, AccountTurns, RequestBudget
 from sora.servers.jmap.calls.kept_queries import KeptQueries
 from sora.servers.jmap.email import emails
-from tests.memory.store import MemoryObjects
+from tests.memory_objects import MemoryObjects
 from tests.unit.servers.jmap.jmap_case import CORE, JmapTestCase
 from tests.unit.servers.jmap.push.test_websocket import WebSocketClient
 from tests.unit.servers.jmap.test_reading import RAW

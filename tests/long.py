@@ -1,0 +1,17 @@
+"""The mark of tests that run in `make test-long`, and not in `make test`."""
+
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+
+
+def long_test(test: T) -> T:
+    """Mark a test method, or all tests of a class and of its subclasses, as long."""
+    test.is_long = True  # type: ignore[attr-defined]
+    return test
+
+
+def is_long_test(test: Any) -> bool:
+    """Return whether a loaded test, or its class, has the mark."""
+    method = getattr(test, getattr(test, "_testMethodName", ""), None)
+    return hasattr(test, "is_long") or hasattr(method, "is_long")
