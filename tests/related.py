@@ -1,0 +1,103 @@
+"""Prints the tests of source files: `python -m tests.related FILE ...`. `make test FOR=FILE` runs them.
+
+The tests of a file are the modules that import it, those that are named after it or after its folder, and the suite
+that reaches its folder from outside. If there are none, they are the tests of the files that import it.
+"""
+
+import sys
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
+
+import grimp
+
+SOURCE: Final = Path(__file__).resolve().parents[1] / "src"
+SUITES: Final = {
+    "sora.admin.backup": "tests.integration.recovery",
+    "sora.admin.move": "tests.integration.cells",
+    "sora.admin_page": "tests.integration.webmail.test_dashboard",
+    "sora.app.cells": "tests.integration.cells",
+    "sora.app.processes": "tests.integration.processes",
+    "sora.directory": "tests.integration.servers.test_user_directory",
+    "sora.embedded": "tests.integration.embedded",
+    "sora.mail.selected": "tests.dialogs",
+    "sora.migration": "tests.unit.admin.migration",
+    "sora.net": "tests.integration.net",
+    "sora.recovery": "tests.integration.recovery",
+    "sora.servers.imap": "tests.dialogs",
+    "sora.servers.jmap": "tests.unit.servers.jmap",
+    "sora.servers.lmtp": "tests.dialogs.test_lmtp_dialogs",
+    "sora.servers.proxy": "tests.integration.proxy",
+    "sora.servers.use_cases": "tests.unit.servers",
+    "sora.storage.interfaces": "tests.contract",
+    "sora.storage.postgres": "tests.contract",
+    "sora.storage.postgres.cells": "tests.integration.cells",
+    "sora.storage.postgres.moves": "tests.integration.cells",
+    "sora.storage.s3": "tests.integration.s3",
+    "sora.webmail": "tests.integration.webmail",
+}
+"""The tests that reach a part of the source through a protocol, a program or the whole store, without importing it."""
+
+
+class RelatedTestFinder:
+    """Finds the tests of modules of the source."""
+
+    def __init__(self) -> None:
+        self._imports = grimp.build_graph("sora", "tests", cache_dir=None)
+        self._tests = {name for name in self._imports.modules if name.rpartition(".")[2].startswith("test_")}
+
+    def find_tests(self, module: str) -> list[str]:
+        """Return the names of the test modules of a source file, which is named as `name_module` does it."""
+        layer, seen = {module}, {module}
+        while layer and not (found := {test for name in layer for test in self._find_own_tests(name)}):
+            layer = {user for name in layer for user in self._list_importers(name)} - seen
+            seen |= layer
+        return sorted(found)
+
+    def _find_own_tests(self, module: str) -> set[str]:
+        folder, _, stem = module.rpartition(".")
+        mirror = f"tests.unit{folder.removeprefix('sora')}"
+        nearest_part = max((part for part in SUITES if _is_within(module, part)), default=None)
+        importers = self._list_importers(module)
+        return {
+            test
+            for test in self._tests
+            if test in importers
+            or test.endswith(f".test_{stem}")
+            or test.rpartition(".")[0] == mirror
+            or (nearest_part and _is_within(test, SUITES[nearest_part]))
+        }
+
+    def _list_importers(self, module: str) -> set[str]:
+        return self._imports.find_modules_that_directly_import(module) if module in self._imports.modules else set()
+
+
+def _is_within(module: str, package: str) -> bool:
+    return f"{module}.".startswith(f"{package}.")
+
+
+def name_module(file: str) -> str:
+    """Return the dotted name of a file of the source. Raises `ValueError` for any other path."""
+    path = Path(file).resolve()
+    if not path.is_file() or not path.is_relative_to(SOURCE):
+        raise ValueError(f"{file} is no file in {SOURCE}")
+    return ".".join(path.relative_to(SOURCE).with_suffix("").parts)
+
+
+def main(files: Iterable[str]) -> int:
+    """Print the tests of all files, one on each line."""
+    finder, tests = RelatedTestFinder(), set()
+    for file in files:
+        try:
+            found = finder.find_tests(name_module(file))
+        except ValueError as error:
+            sys.exit(str(error))
+        if not found:
+            sys.exit(f"no test is related to {file}")
+        tests.update(found)
+    sys.stdout.writelines(f"{test}\n" for test in sorted(tests))
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

@@ -1,0 +1,99 @@
+"""The programs that choose, group and pause tests."""
+
+import os
+import random
+import signal
+import subprocess
+import time
+from functools import cache
+
+from twisted.trial import unittest
+
+from tests import run
+from tests.long import is_long_test, long_test
+from tests.pauses import ProcessStatus, choose_processes, pause_processes, read_status
+from tests.related import SOURCE, SUITES, RelatedTestFinder, name_module
+
+make_finder = cache(RelatedTestFinder)
+
+
+class RelatedTests(unittest.SynchronousTestCase):
+    def find_tests(self, file: str) -> list[str]:
+        return make_finder().find_tests(name_module(str(SOURCE / "sora" / file)))
+
+    def test_source_file_has_the_tests_that_mirror_it(self) -> None:
+        found = self.find_tests("mail/delivery/deliver.py")
+        self.assertIn("tests.unit.mail.delivery.test_deliver", found)
+        self.assertNotIn("tests.unit.sieve.test_check", found)
+
+    def test_files_that_no_test_imports_have_the_suite_of_their_folder(self) -> None:
+        self.assertIn("tests.dialogs.test_imap_dialogs", self.find_tests("servers/imap/table.py"))
+        self.assertIn(
+            "tests.contract.test_postgres_store", self.find_tests("storage/postgres/schema/functions/flags.sql")
+        )
+
+    def test_path_outside_the_source_is_refused(self) -> None:
+        for path in (__file__, str(SOURCE / "sora/missing.py"), str(SOURCE / "sora")):
+            self.assertRaises(ValueError, name_module, path)
+
+    def test_each_listed_part_and_suite_exists(self) -> None:
+        places = [SOURCE / part.replace(".", "/") for part in SUITES]
+        places += [SOURCE.parent / suite.replace(".", "/") for suite in SUITES.values()]
+        self.assertEqual([place for place in places if not (place.is_dir() or place.with_suffix(".py").is_file())], [])
+
+
+class SelectionTests(unittest.SynchronousTestCase):
+    def test_mark_of_a_class_makes_all_its_tests_long_and_that_of_a_method_only_one(self) -> None:
+        class Mixed(unittest.SynchronousTestCase):
+            def test_short(self) -> None: ...
+
+            @long_test
+            def test_long(self) -> None: ...
+
+        @long_test
+        class Marked(Mixed): ...
+
+        tests = [Mixed("test_short"), Mixed("test_long"), Marked("test_short")]
+        self.assertEqual([is_long_test(test) for test in tests], [False, True, True])
+
+    def test_single_module_is_divided_among_the_processors_by_classes(self) -> None:
+        tests = [self, PauseTests("test_paused_process_continues_afterwards"), self]
+        for processors, sizes in ((1, [3]), (2, [1, 2])):
+            self.patch(run, "PROCESSORS", processors)
+            self.assertEqual([len(group) for _, group in run.group_tests(tests)], sizes)
+
+
+class PauseTests(unittest.SynchronousTestCase):
+    def start_process(self) -> int:
+        """Return the id of a waiting process. It is outside the run, so that nothing else pauses it."""
+        process = subprocess.Popen(["cat"], stdin=subprocess.PIPE, env={"PATH": os.environ["PATH"]}, cwd="/")
+        self.addCleanup(process.communicate)
+        self.addCleanup(process.kill)
+        return process.pid
+
+    def is_stopped_after_pause(self, *, is_stopped_meanwhile: bool) -> bool:
+        pid = self.start_process()
+
+        def wait_for_stop(_: float) -> None:
+            os.waitpid(pid, os.WUNTRACED)
+            if is_stopped_meanwhile:
+                os.kill(pid, signal.SIGSTOP)
+
+        self.patch(time, "sleep", wait_for_stop)
+        pause_processes([pid], 1.0)
+        status = read_status(pid)
+        assert status is not None
+        return status.is_stopped
+
+    def test_paused_process_continues_afterwards(self) -> None:
+        self.assertFalse(self.is_stopped_after_pause(is_stopped_meanwhile=False))
+
+    def test_process_that_a_test_stops_during_a_pause_stays_stopped(self) -> None:
+        self.assertTrue(self.is_stopped_after_pause(is_stopped_meanwhile=True))
+
+    def test_pauses_hit_single_processes_whole_families_and_all_of_postgresql(self) -> None:
+        parents = {10: 1, 11: 10, 12: 10, 13: 12}
+        running = {pid: ProcessStatus(parent, pid >= 12, False, False) for pid, parent in parents.items()}
+        chance = random.Random(1)  # noqa: S311
+        chosen = {tuple(choose_processes(running, chance)) for _ in range(100)}
+        self.assertEqual(chosen, {(10,), (11,), (10, 11, 12, 13), (12, 13)})
