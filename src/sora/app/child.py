@@ -206,6 +206,7 @@ class ChildServer:
                 database=orders.database,
                 change_page=change_page,
                 forwarded_feed=self._feed,
+                fork_server=self._fork_server,
             ),
             self._reactor,
             is_embedded=orders.state is not None,
@@ -220,7 +221,6 @@ class ChildServer:
         return ProcessPlan(
             roles=roles,
             sockets=sockets,
-            fork_server=self._fork_server,
             search_cache=self._open_search_cache(orders),
             delivery_octets_max=orders.octets,
             on_sign_in=self._send_sign_in,

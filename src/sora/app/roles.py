@@ -67,8 +67,6 @@ class ProcessPlan:
     """The only type of servers to start."""
     sockets: Mapping[str, socket.socket] | None = None
     """The sockets that the parent has bound, by the names of servers. Servers without one are left out."""
-    fork_server: socket.socket | None = None
-    """The socket on which the fork server takes requests for parsing processes."""
     search_cache: "SharedSearchCache | None" = None
     delivery_octets_max: int = limits.LMTP_TRANSACTION_OCTETS_MAX
     """Limits the messages being delivered in memory."""
@@ -124,7 +122,6 @@ class ProcessRoles:
             configuration,
             storage,
             self._reactor,
-            fork_server=plan.fork_server,
             search_cache=plan.search_cache,
             wake_uploader=self._wake_uploader,
         )

@@ -17,7 +17,7 @@ from sora.core.events import EVERYONE_FEED_ID
 from sora.core.quota import QuotaRoom
 from sora.recovery.journal.fence import JournalFence
 from sora.recovery.states import Activity, DatabaseState, explain_state, find_state, is_allowed
-from sora.storage.interfaces.accounts import AccountLocation, LoginAccount, RecipientRow
+from sora.storage.interfaces.accounts import AccountLocation, AddressLookup, LoginAccount, RecipientRow
 from sora.storage.interfaces.journal import JournalRecord
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.lookup_wrapper import LookupWrapper
@@ -41,9 +41,9 @@ class StateGate(LookupWrapper, ABC):
     Each new connection may lead to another copy of the database, so the database is asked again after it.
     """
 
-    def __init__(self, store: PostgresStore, *, is_serving: bool) -> None:
+    def __init__(self, lookup: AddressLookup, store: PostgresStore, *, is_serving: bool) -> None:
         """A server logs the details of a hold, and a command has them in its error."""
-        super().__init__(store.accounts.lookup)
+        super().__init__(lookup)
         self._is_serving = is_serving
         self._journal = store.journal
         self._counters = store.database.pool.counters
@@ -134,6 +134,7 @@ class OwnDatabaseGate(StateGate):
 
     def __init__(
         self,
+        lookup: AddressLookup,
         store: PostgresStore,
         open_objects: Callable[[], ObjectStore],
         reactor: Reactor,
@@ -146,7 +147,7 @@ class OwnDatabaseGate(StateGate):
 
         `waits`: the object store waits through outages, so the comparison with the journal has no time limit.
         """
-        super().__init__(store, is_serving=is_serving)
+        super().__init__(lookup, store, is_serving=is_serving)
         self._store = store
         self._open_objects = open_objects
         self._reactor = reactor
@@ -206,10 +207,12 @@ class OtherCellGate(StateGate):
     A dump may be loaded into the cell without ending any connection, so a check also expires.
     """
 
-    def __init__(self, store: PostgresStore, cell: str, reactor: Reactor, *, is_serving: bool) -> None:
+    def __init__(
+        self, lookup: AddressLookup, store: PostgresStore, cell: str, reactor: Reactor, *, is_serving: bool
+    ) -> None:
         from sora.storage.postgres.cells.own_cell import OwnCell
 
-        super().__init__(store, is_serving=is_serving)
+        super().__init__(lookup, store, is_serving=is_serving)
         self._name = cell
         self._cell = OwnCell(store.database)
         self._reactor = reactor

@@ -119,7 +119,7 @@ class RehearsalTests(InstallationCase):
         self.assertEqual(await storage.objects.get(key), before[key])
         await storage.objects.put(ORPHAN, b"its own")
         await storage.objects.delete([key])
-        gate = OwnDatabaseGate(self.store, lambda: self.objects, reactor, needs_journal=True)
+        gate = OwnDatabaseGate(self.store.accounts, self.store, lambda: self.objects, reactor, needs_journal=True)
         await gate.check_addresses()
         self.assertFalse(await gate.allows(Activity.CONTACT_OTHERS))
         await self.deliver("rehearsed")

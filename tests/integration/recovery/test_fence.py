@@ -33,8 +33,9 @@ from tests.long import long_test
 
 class FenceCase(InstallationCase):
     async def start_gate(self, *, needs_journal: bool = True, clock: Any = reactor) -> OwnDatabaseGate:
-        gate = OwnDatabaseGate(self.store, lambda: self.objects, clock, needs_journal=needs_journal)
-        self.store.accounts.lookup = gate
+        gate = self.store.accounts.add_lookup_layer(
+            lambda lookup: OwnDatabaseGate(lookup, self.store, lambda: self.objects, clock, needs_journal=needs_journal)
+        )
         await self.look_up(ANN)
         return gate
 
@@ -257,7 +258,9 @@ class AbsentObjectStoreTests(FenceCase):
         self.assert_mail("ann inbox old")
 
     def check_without_objects(self, error: ConfigurationInvalid) -> "Deferred[None]":
-        gate = OwnDatabaseGate(self.store, mock.Mock(side_effect=error), reactor, needs_journal=True, is_serving=False)
+        gate = OwnDatabaseGate(
+            self.store.accounts, self.store, mock.Mock(side_effect=error), reactor, needs_journal=True, is_serving=False
+        )
         return gate.check_addresses()
 
     async def test_command_without_the_secrets_trusts_no_unchecked_database(self) -> None:

@@ -15,8 +15,7 @@ from twisted.internet.threads import deferToThread
 
 from sora import aio
 from sora.app.cells.cell_lookups import AllCellsLookup, CellQueries
-from sora.app.wiring.address_lookup import stack_lookups
-from sora.app.wiring.user_directory import make_user_directory
+from sora.app.wiring.address_lookup import add_user_directory
 from sora.auth.build import make_authenticator
 from sora.auth.certificate import CertificateNames
 from sora.auth.tokens import TokenIdentity
@@ -67,8 +66,7 @@ class DirectoryCase(ServiceTests):
         configuration = parse_configuration(f"[auth]\nbcrypt_cost = 10\nthrottle = false\n{text}")
         self.attached = await self.open()
         self.accounts = self.attached.accounts
-        self.users = make_user_directory(configuration, configuration.directory, self.attached, reactor, [])
-        stack_lookups(self.attached, self.users)
+        self.users = add_user_directory(configuration, self.attached, reactor, [])
         self.addCleanup(self.users.client.close)
         self.authenticator = make_authenticator(configuration.auth, self.accounts, reactor, directory=self.users)
         self.authenticator.adopt(
@@ -739,9 +737,10 @@ class OtherCellDirectoryTests(CellTests):
             f'[directory]\ndomains = ["example.org"]\ntimeout = "30s"\n[directory.sql]\nname = "{name}"\n'
             f'hosts = ["{database.server().directory}"]\nquery = "{query}"\n'
         )
+        users = (await cells.open_cell("one")).user_directory
         own = CellQueries(cells.stores, "one", await cells.stores.reach_store("one"), reactor)
         self.assertEqual(
-            [await AllCellsLookup(own).has_domain(name) for name in ("example.org", "b.example")], [True, False]
+            [await AllCellsLookup(own, users).has_domain(name) for name in ("example.org", "b.example")], [True, False]
         )
         await cells.directory.place("two", domains=["example.org"])
         await cells.router.refresh()
@@ -749,12 +748,10 @@ class OtherCellDirectoryTests(CellTests):
         self.assertEqual((await one.accounts.locate_address(BEN)).cell, "two")
         await two.accounts.set_password((await two.accounts.find_login_account(BEN)).account, None)
         login = await two.accounts.find_login_account(BEN)
-        self.assertTrue(await one.user_directory.confirm_address(login, BEN, b"of the owner", accepts_alias=False))
+        self.assertTrue(await users.confirm_address(login, BEN, b"of the owner", accepts_alias=False))
         for change in ("id = '2'", f"id = '1', address = '{CY}'"):
             self.sql("directory", f"UPDATE people SET {change}")  # noqa: S608
-            self.assertFalse(
-                await one.user_directory.confirm_address(login, BEN, b"of the next holder", accepts_alias=False)
-            )
+            self.assertFalse(await users.confirm_address(login, BEN, b"of the next holder", accepts_alias=False))
 
     async def test_new_person_gets_an_account_in_the_home_although_another_cell_has_the_catch_all(self) -> None:
         self.sql("directory", f"CREATE TABLE people AS SELECT unnest(ARRAY['{BEN}', '{CY}']) AS address")
@@ -787,15 +784,16 @@ class OtherCellDirectoryTests(CellTests):
         one, two = [(await cells.open_cell(cell)).store for cell in ("one", "two")]
         await cells.directory.place("one", domains=["example.org"])
         await cells.router.refresh()
-        await one.user_directory.editor.create_account(await one.user_directory.find_person(BEN))
+        first, second = [(await cells.open_cell(cell)).user_directory for cell in ("one", "two")]
+        await first.editor.create_account(await first.find_person(BEN))
         # An older program has made the first part.
         await one.grants.create_group(group)
         await one.grants.set_group_membership(group, BEN, member=True)
         self.sql("one", f"UPDATE directory_links SET applied = '{json.dumps({'groups': [group]})}'")  # noqa: S608
         await cells.directory.place("two", domains=["example.org"])
         await cells.router.refresh()
-        await two.user_directory.editor.create_account(await two.user_directory.find_person(CY))
-        reports = [await DirectorySync(store.user_directory).run() for store in (two, one, two)]
+        await second.editor.create_account(await second.find_person(CY))
+        reports = [await DirectorySync(users).run() for users in (second, first, second)]
         self.assertEqual(
             [(report.groups_changed, len(report.problems)) for report in reports], [(0, 1), (1, 0), (1, 0)]
         )

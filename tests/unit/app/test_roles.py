@@ -52,7 +52,7 @@ class RoleTests(unittest.SynchronousTestCase):
         clock: Any = Clock()
         self.configuration = parse_configuration("")
         self.roles: Any = roles.ProcessRoles(clock)
-        self.roles.storage = SimpleNamespace(store=MemoryStore(clock), texts=SimpleNamespace())
+        self.roles.storage = SimpleNamespace(store=MemoryStore(clock), parsing=SimpleNamespace(stop=lambda: None))
 
     def replace_role(self, module: Any, class_name: str, name: str) -> None:
         def build(*arguments: Any, **_: Any) -> RecordingRole:

@@ -154,7 +154,8 @@ class CommandHost:
         configuration = attrs.evolve(self.configuration, directory=None)
         try:
             await check_and_migrate(configuration, settings, self.reactor)
-            yield await open_database(configuration, settings, self.reactor, closers)
+            store, _ = await open_database(configuration, settings, self.reactor, closers)
+            yield store
         finally:
             await close_all(closers)
 

@@ -3,7 +3,7 @@
 import math
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
-from typing import Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
 import attrs
 from twisted.internet.defer import Deferred
@@ -20,6 +20,9 @@ from sora.storage.lookup_wrapper import LookupWrapper
 from sora.storage.postgres.cells.cell_lookup import find_catch_all
 from sora.storage.postgres.cells.router import CellRouter
 from sora.storage.postgres.store import PostgresStore
+
+if TYPE_CHECKING:
+    from sora.directory.user_directory import UserDirectory
 
 T = TypeVar("T")
 _RECENT_MAX: Final = 20_000
@@ -78,19 +81,20 @@ class CellQueries:
 class AllCellsLookup(LookupWrapper):
     """The `AddressLookup` for mail servers. Recipients, rooms and domains come from the cell that the routes name."""
 
-    def __init__(self, cells: CellQueries) -> None:
+    def __init__(self, cells: CellQueries, users: "UserDirectory | None" = None) -> None:
         super().__init__(cells.store.accounts)
+        self._directory_domains = () if users is None else users.section.domains
         self._cells = cells
         self._account_cells = BoundedCache[int, str](_RECENT_MAX)
 
     async def _find_cell(self, name: str) -> str | None:
         """Return the cell of an address or a domain; None if the domain is not ours."""
-        router, users = self._cells.router, self._cells.store.user_directory
+        router = self._cells.router
         cell = await router.find_cell(name)
         if cell is None and await router.refresh():
             cell = await router.find_cell(name)
         # A domain of the user directory has no route before its first account.
-        if cell is None and users is not None and name.rpartition("@")[2] in users.section.domains:
+        if cell is None and name.rpartition("@")[2] in self._directory_domains:
             return self._cells.own
         return cell
 

@@ -1,7 +1,8 @@
 """Stacks the layers that answer "who has this address?". Each wraps the one before it.
 
 1. `DatabaseLookup` reads the rows of this database, and caches recipients.
-2. `CellLookup`, with `[cells]`, lets the cell directory decide which of these rows count.
+2. `CellLookup`, with `[cells]`, lets the cell directory decide which of these rows count. A cell's store is built
+   with it.
 3. `UserDirectoryLookup`, with `[directory]`, gives a person without an account one.
 4. `StateGate` lets mail and changes wait after a possible restore. `wiring/storage.py` adds it, except for
    the commands that repair or examine a database.
@@ -14,24 +15,31 @@ The account store passes every such question to this stack, so no caller can lea
 An installation imports only the layers that it uses.
 """
 
+from functools import partial
 from typing import TYPE_CHECKING
 
-from sora.storage.postgres.store import PostgresStore
+from sora.aio import Reactor
+from sora.app.wiring.closers import Closers
+from sora.config.model import Configuration
+from sora.storage.postgres.store import PostgresStore, StoreOpener
 
 if TYPE_CHECKING:
     from sora.directory.user_directory import UserDirectory
 
 
-def stack_lookups(store: PostgresStore, users: "UserDirectory | None") -> None:
-    """Put the cells and the user directory on the lookup of a store that was just opened."""
-    lookup = store.accounts.lookup
-    if store.cell is not None:
-        from sora.storage.postgres.cells.cell_lookup import CellLookup
-        from sora.storage.postgres.cells.own_cell import OwnCell
+def add_user_directory(
+    configuration: Configuration,
+    store: PostgresStore,
+    reactor: Reactor,
+    closers: Closers,
+    reach_store: StoreOpener | None = None,
+) -> "UserDirectory | None":
+    """Put the directory of `[directory]` on the lookup of a store that was just opened, and return it."""
+    if configuration.directory is None:
+        return None
+    from sora.app.wiring.user_directory import make_user_directory
+    from sora.directory.lookup import UserDirectoryLookup
 
-        lookup = CellLookup(lookup, store.cell, OwnCell(store.database))
-    if users is not None:
-        from sora.directory.lookup import UserDirectoryLookup
-
-        lookup = UserDirectoryLookup(lookup, users)
-    store.accounts.lookup, store.user_directory = lookup, users
+    users = make_user_directory(configuration, configuration.directory, store, reactor, closers, reach_store)
+    store.accounts.add_lookup_layer(partial(UserDirectoryLookup, users=users))
+    return users

@@ -8,6 +8,7 @@ import attrs
 
 from sora.aio import Reactor
 from sora.app.wiring.browser_sign_in import make_browser_sign_in
+from sora.app.wiring.storage import OpenStorage
 from sora.auth.build import make_authenticator, make_rules, update_authenticator
 from sora.auth.plaintext_rule import permits_plaintext
 from sora.auth.sessions import TokenSessions, TokenSigningKey
@@ -18,7 +19,6 @@ from sora.config.servers import HTTP_API, ServerSection
 from sora.servers.admin_api.caller import BlockingRun
 from sora.servers.dashboard.people import AdminPagePeople
 from sora.servers.use_cases.browser_sign_in import BrowserSignIn
-from sora.storage.postgres.store import PostgresStore
 
 COOKIE: Final = "sora-admin"
 IDLE_MAX: Final = 3_600.0
@@ -40,18 +40,18 @@ class AdminPageAuthentication:
     """Checks passwords for all admin pages of a process. It runs from its creation until `stop`."""
 
     def __init__(
-        self, configuration: Configuration, store: PostgresStore, reactor: Reactor, run_in_thread: BlockingRun
+        self, configuration: Configuration, storage: OpenStorage, reactor: Reactor, run_in_thread: BlockingRun
     ) -> None:
-        self._store = store
+        self._store = storage.store
         self._reactor = reactor
         self._run_in_thread = run_in_thread
         # Without masters and bearer tokens, which must not give the rights of an administrator.
         self._authenticator = make_authenticator(
             configuration.auth,
-            store.accounts,
+            storage.store.accounts,
             reactor,
             rules_of_servers=_list_page_rules(configuration),
-            directory=store.user_directory,
+            directory=storage.user_directory,
         )
         self._authenticator.start()
 

@@ -123,7 +123,7 @@ class HttpApiServers:
 
         if self._authentication is None:
             self._authentication = AdminPageAuthentication(
-                self._configuration, self._store, self._reactor, self._run_in_thread
+                self._configuration, self._services.storage, self._reactor, self._run_in_thread
             )
         return self._authentication.make_sign_in(self._configuration, server, people)
 

@@ -181,10 +181,10 @@ def _make_cleanup_jobs(services: ServerServices, watch: WriterWatch) -> Iterator
 def _make_account_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
     store = services.store
     yield DomainCounter(store.quotas, clock=services.reactor, interval=services.configuration.quota.domain_interval)
-    if store.user_directory is not None:
+    if (directory := services.storage.user_directory) is not None:
         from sora.jobs.directory_sync import DirectorySyncJob
 
-        yield DirectorySyncJob(store.user_directory)
+        yield DirectorySyncJob(directory)
 
 
 def _make_cell_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:

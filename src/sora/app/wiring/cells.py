@@ -191,7 +191,8 @@ class CellMaintenance:
                 yield None
                 return
             await check_and_migrate(configuration, settings, self._reactor)
-            yield OwnCell((await open_database(configuration, settings, self._reactor, closers)).database)
+            store, _ = await open_database(configuration, settings, self._reactor, closers)
+            yield OwnCell(store.database)
         finally:
             await close_all(closers)
 

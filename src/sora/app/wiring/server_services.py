@@ -3,7 +3,6 @@
 They are apart from `services`, because commands would spend a tenth of a second on importing them.
 """
 
-import socket
 from collections.abc import Callable
 from functools import cached_property, partial
 from typing import TYPE_CHECKING
@@ -46,14 +45,11 @@ class ServerServices(ProcessServices):
         storage: OpenStorage,
         reactor: aio.Reactor,
         *,
-        fork_server: socket.socket | None = None,
         search_cache: SharedSearchCache | None = None,
         wake_uploader: Callable[[], None] = lambda: None,
     ) -> None:
-        """`fork_server` starts parsing processes. `search_cache` is shared by all workers."""
-        parsing = ParsingPool(reactor, configuration.parsing, fork_server=fork_server)
-        super().__init__(configuration, storage, reactor, parsing)
-        storage.texts.run_parsing = parsing.run_by_size
+        """`search_cache` is shared by all workers."""
+        super().__init__(configuration, storage, reactor, storage.parsing)
         self.wake_uploader = wake_uploader
         """Tells the uploader, if it runs in this process, that new bodies are staged."""
         self._search_cache = search_cache
@@ -100,7 +96,7 @@ class ServerServices(ProcessServices):
             return None
         from sora.app.cells.cell_lookups import AllCellsLookup
 
-        return AllCellsLookup(self.cell_queries)
+        return AllCellsLookup(self.cell_queries, self.storage.user_directory)
 
     @property
     def address_lookup(self) -> SenderLookup:

@@ -111,7 +111,7 @@ class MailListeners(ProxyListeners):
             forget=services.login_account_cache.forget,
             shared_cache=None if storage.change_page is None else SharedLoginCache(storage.change_page.shared_memory),
             tokens=make_token_verifier(configuration.oauth, reactor),
-            directory=store.user_directory,
+            directory=storage.user_directory,
         )
         self.cell_routes = None if storage.cells is None else storage.cells.router
         self._inbox_locks = PostgresLocks(store.pool.settings, reactor)

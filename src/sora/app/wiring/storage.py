@@ -1,6 +1,7 @@
 """Opens the storage of a configuration for a server or a command: the database, the object store and the caches."""
 
 import math
+import socket
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from functools import cached_property, partial
@@ -12,7 +13,7 @@ from twisted.logger import Logger
 
 from sora.aio import Reactor
 from sora.app.processes.process_limits import find_cache_directory, find_text_cache_directory
-from sora.app.wiring.address_lookup import stack_lookups
+from sora.app.wiring.address_lookup import add_user_directory
 from sora.app.wiring.closers import Closers, close_all
 from sora.app.wiring.database import (
     OnEmbedded,
@@ -29,6 +30,7 @@ from sora.config.model import Configuration
 from sora.core.errors import ConfigurationInvalid, DatabaseUnavailable, SoraError
 from sora.core.ids import MailboxId
 from sora.mail.reading.body_reader import READ_TIME, READS_AT_ONCE, CachedBodyReader
+from sora.mail.reading.part_reader import run_at_once
 from sora.mail.texts.text_reader import TextReader
 from sora.recovery.journal.fence import JournalFence
 from sora.recovery.state_gate import OtherCellGate, OwnDatabaseGate
@@ -58,7 +60,9 @@ from sora.storage.summaries import SummaryCodec
 from sora.storage.text_packs import TextSection, TextTable
 
 if TYPE_CHECKING:
+    from sora.app.processes.parsing_pool import ParsingPool
     from sora.directory.user_directory import UserDirectory
+    from sora.storage.postgres.cells.own_cell import CellMembership
     from sora.storage.postgres.cells.router import CellRouter
 
 log = Logger()
@@ -82,12 +86,16 @@ class OpenStorage:
     """The properties of the database before it was opened. A server does not keep them."""
     cells: "CellStores | None" = None
     """The databases of all cells, if the installation has several."""
+    user_directory: "UserDirectory | None" = None
+    """The directory of `[directory]`."""
     is_serving: bool = False
     """Whether this is a server's own storage. Commands and the storage of other cells have no caches."""
     change_page: ChangePage | None = None
     """The memory in which the processes of the server share changes."""
     has_packs: bool = False
     """Whether the server stores small bodies in packs."""
+    _fork_server: socket.socket | None = None
+    """The socket on which the fork server takes requests for parsing processes."""
 
     gate: OwnDatabaseGate | None = None
     """Knows the state of the database, in a server that uses mail storage."""
@@ -95,13 +103,8 @@ class OpenStorage:
     """Set by a long command before it uses `objects`, which then waits through outages."""
 
     def __attrs_post_init__(self) -> None:
+        # The store and the reader of text packs need each other.
         self.store.policy.texts.source = self
-
-    @property
-    def user_directory(self) -> "UserDirectory | None":
-        """The directory of `[directory]`."""
-        directory: UserDirectory | None = self.store.user_directory
-        return directory
 
     @property
     def cell_router(self) -> "CellRouter | None":
@@ -157,13 +160,23 @@ class OpenStorage:
         )
 
     @cached_property
+    def parsing(self) -> "ParsingPool":
+        """The parsing processes of a server, which start on demand. `ServerServices.stop` ends them."""
+        from sora.app.processes.parsing_pool import ParsingPool
+
+        return ParsingPool(self._reactor, self.configuration.parsing, fork_server=self._fork_server)
+
+    @cached_property
     def texts(self) -> TextReader:
         """Reads text packs, with threads of its own. Raises as `objects`."""
         directory = find_text_cache_directory(self.configuration) if self.is_serving else None
         cache = None if directory is None else TextCache(directory, self.configuration.local_cache.text_pack_capacity)
         bodies, threads = self.bodies, FileThreads(self._reactor, 2, "texts")
         self.closers.append(partial(maybeDeferred, threads.stop))
-        return TextReader(self.store.texts, self.objects, bodies, cache, run_in_thread=threads.run)
+        run_parsing = self.parsing.run_by_size if self.is_serving else run_at_once
+        return TextReader(
+            self.store.texts, self.objects, bodies, cache, run_in_thread=threads.run, run_parsing=run_parsing
+        )
 
     def map_texts(
         self,
@@ -179,9 +192,7 @@ class OpenStorage:
 
     async def install_gate(self) -> None:
         """Let a server's mail wait while the database may be an old copy, and check it for the first time."""
-        needs_journal = self.configuration.catalogue.enabled
-        self.gate = OwnDatabaseGate(self.store, lambda: self.objects, self._reactor, needs_journal=needs_journal)
-        self.store.accounts.lookup = self.gate
+        self.gate = self._add_gate(needs_journal=self.configuration.catalogue.enabled)
         await self.store.journal.forget_check(after_pause=PAUSE_MAX)
         with suppress(SoraError):
             await self.gate.check_addresses()
@@ -195,12 +206,21 @@ class OpenStorage:
         configuration = self.configuration
         # The settings of this host say nothing about the journal of a cell that it has selected.
         needs_journal = configuration.catalogue.enabled or bool(configuration.selected_cell)
-        store, waits = self.store, self.on_outage is not None
-        store.accounts.lookup = OwnDatabaseGate(
-            store, lambda: self.objects, self._reactor, needs_journal=needs_journal, is_serving=False, waits=waits
-        )
+        self._add_gate(needs_journal=needs_journal)
         if self.cells is not None:
             self.cells.doubts_addresses = True
+
+    def _add_gate(self, *, needs_journal: bool) -> OwnDatabaseGate:
+        make_gate = partial(
+            OwnDatabaseGate,
+            store=self.store,
+            open_objects=lambda: self.objects,
+            reactor=self._reactor,
+            needs_journal=needs_journal,
+            is_serving=self.is_serving,
+            waits=self.on_outage is not None,
+        )
+        return self.store.accounts.add_lookup_layer(make_gate)
 
     async def try_abort(self, key: str) -> None:
         """Begin a multipart upload and abort it, if the object store has such uploads."""
@@ -229,6 +249,7 @@ async def open_storage(
     on_embedded: OnEmbedded | None = None,
     change_page: ChangePage | None = None,
     forwarded_feed: ForwardedFeed | None = None,
+    fork_server: socket.socket | None = None,
 ) -> OpenStorage:
     """Open the storage of a server, and bring its schema up to date first.
 
@@ -236,6 +257,7 @@ async def open_storage(
     before it starts. `change_page`: memory shared by the server's processes; without it, every command queries the
     database.
     `forwarded_feed`: the feed of a process whose parent listens to the database.
+    `fork_server` starts parsing processes.
     Raises `ConfigurationInvalid` (what to change) and `DatabaseUnavailable`.
     """
     closers: Closers = []
@@ -249,22 +271,33 @@ async def open_storage(
         cells = None
         if configuration.cells is not None:
             cells = await open_cell_stores(configuration, reactor, closers, serving=True)
-        store = await open_database(configuration, settings, reactor, closers, change_page, forwarded_feed, cells=cells)
+        store, users = await open_database(
+            configuration, settings, reactor, closers, change_page, forwarded_feed, cells=cells
+        )
         is_cell_node = cells is not None and configuration.uses_mail_storage()
         if is_cell_node:
             from sora.app.cells.cell_identity import record_node_objects
 
             await record_node_objects(configuration, store)
-        if store.user_directory is not None:
+        if users is not None:
             # A missing library or secret ends the start. The directory itself may be away.
-            store.user_directory.client.make_connection()
+            users.client.make_connection()
         await store.warm_up()
         storage = OpenStorage(
-            store, configuration, settings, reactor, closers, cells=cells, is_serving=True, change_page=change_page
+            store,
+            configuration,
+            settings,
+            reactor,
+            closers,
+            cells=cells,
+            user_directory=users,
+            is_serving=True,
+            change_page=change_page,
+            has_packs=configuration.storage.packs is not False and await store.is_delta_required(PACKS_DELTA),
+            fork_server=fork_server,
         )
-        storage.has_packs = configuration.storage.packs is not False and await store.is_delta_required(PACKS_DELTA)
         # This opens the object store and the caches, so that a mistake in their settings ends the start.
-        store.policy.texts.source = storage.texts
+        _ = storage.texts
         if configuration.uses_mail_storage():
             await storage.install_gate()
         if is_cell_node:
@@ -290,11 +323,11 @@ async def open_for_administration(configuration: Configuration, reactor: Reactor
         settings = attrs.evolve(await find_command_database(configuration, reactor, closers), silence_max=math.inf)
         examined = await check_and_migrate(configuration, settings, reactor)
         cells = None if configuration.cells is None else await open_cell_stores(configuration, reactor, closers)
-        store = await open_database(configuration, settings, reactor, closers, cells=cells)
+        store, users = await open_database(configuration, settings, reactor, closers, cells=cells)
     except BaseException:
         await close_all(closers)
         raise
-    return OpenStorage(store, configuration, settings, reactor, closers, examined, cells)
+    return OpenStorage(store, configuration, settings, reactor, closers, examined, cells, users)
 
 
 async def open_for_parent(
@@ -318,16 +351,13 @@ async def open_database(
     *,
     cells: "CellStores | None" = None,
     checks_objects: bool = True,
-) -> PostgresStore:
-    """Return the store of a database whose schema is up to date. With `[cells]`, the caller gives all `cells`.
+) -> "tuple[PostgresStore, UserDirectory | None]":
+    """Return the store of a database whose schema is up to date, and the user directory behind its lookups.
 
+    With `[cells]`, the caller gives all `cells`.
     `checks_objects`: raise `ConfigurationInvalid` if a selected pool has another object store than the cell's nodes.
     """
-    cell = None
-    if cells is not None:
-        from sora.app.cells.cell_identity import find_membership
-
-        cell = await find_membership(configuration, settings, reactor, cells.router)
+    cell = None if cells is None else await cells.find_membership(configuration, settings)
     store = PostgresStore(
         settings,
         reactor,
@@ -361,21 +391,8 @@ async def open_database(
         await OwnCell(store.database).raise_sequences()
         if configuration.selected_cell and checks_objects:
             await check_pool_objects(configuration, store)
-    users = None
-    if configuration.directory is not None:
-        from sora.app.wiring.user_directory import make_user_directory
-
-        reach_store = None if cells is None else cells.reach_store
-        users = make_user_directory(configuration, configuration.directory, store, reactor, closers, reach_store)
-    stack_lookups(store, users)
-    # A restore must not depend on the other cells.
-    if cell is not None and cells is not None and cells.is_serving:
-        from sora.app.cells.provider_users import ProviderUsersOfCells
-
-        pools = {pool.name for pool in cells.configuration.pool if pool.database is not None} - {cell.name}
-        others = ProviderUsersOfCells(pools, cells.router, cells.reach_store, reactor)
-        store.accounts.is_linked_elsewhere = others.is_linked
-    return store
+    reach_store = None if cells is None else cells.reach_store
+    return store, add_user_directory(configuration, store, reactor, closers, reach_store)
 
 
 class CellStores:
@@ -426,6 +443,22 @@ class CellStores:
         """Return the database of a cell. Raises as `reach_cell`."""
         return (await self.reach_cell(name)).store.database
 
+    async def find_membership(
+        self, configuration: Configuration, settings: DatabaseSettings
+    ) -> "CellMembership | None":
+        """Return the cell that a database is. Raises `ConfigurationInvalid` if the configuration expects another."""
+        from sora.app.cells.cell_identity import find_membership
+
+        cell = await find_membership(configuration, settings, self._reactor, self.router)
+        # A restore must not depend on the other cells.
+        if cell is None or not self.is_serving:
+            return cell
+        from sora.app.cells.provider_users import ProviderUsersOfCells
+
+        pools = {pool.name for pool in self.configuration.pool if pool.database is not None} - {cell.name}
+        others = ProviderUsersOfCells(pools, self.router, self.reach_store, self._reactor)
+        return attrs.evolve(cell, is_linked_elsewhere=others.is_linked)
+
     async def close(self) -> None:
         """Close the databases of all cells."""
         while self._cells:
@@ -451,7 +484,7 @@ class CellStores:
             # The nodes of the cell decide whether its settings are safe.
             examined = await examine_server(settings, reactor, unsafe=True)
             # Lookups need no bodies, so a mistake in the pool's object store does not hold up mail.
-            store = await open_database(
+            store, users = await open_database(
                 configuration,
                 settings,
                 reactor,
@@ -462,11 +495,13 @@ class CellStores:
                 checks_objects=not self.is_serving,
             )
             if self.doubts_addresses:
-                store.accounts.lookup = OtherCellGate(store, name, reactor, is_serving=self.is_serving)
+                store.accounts.add_lookup_layer(
+                    partial(OtherCellGate, store=store, cell=name, reactor=reactor, is_serving=self.is_serving)
+                )
         except BaseException:
             await close_all(closers)
             raise
-        return OpenStorage(store, configuration, settings, reactor, closers, examined)
+        return OpenStorage(store, configuration, settings, reactor, closers, examined, user_directory=users)
 
 
 async def open_cell_stores(

@@ -78,7 +78,6 @@ class TextReader:
         self.cache = cache
         self.run_in_thread = run_in_thread
         self.run_parsing = run_parsing
-        """Parses bodies. A server replaces it once its parsing processes exist."""
         self._headers: BoundedCache[str, bytes] = BoundedCache(_HEADERS_IN_MEMORY, len)
 
     def with_body_reader(self, bodies: BodyReader) -> Self:

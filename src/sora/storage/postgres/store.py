@@ -1,7 +1,7 @@
 """The storage interfaces of one database: `storage.interfaces.mail_store.MailStore` on PostgreSQL."""
 
 from collections.abc import Awaitable, Callable, Collection
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from sora.aio import returns_deferred
 from sora.core.ids import MailboxId
@@ -164,8 +164,6 @@ class PostgresStore(MailStore):
         self.stuck_items = PostgresStuckItems(*parts)
         self.leases = PostgresLeases(*parts)
         self.certificates = PostgresCertificates(*parts)
-        self.user_directory: Any = None
-        """The `UserDirectory` that stands behind the lookups of accounts, if one is configured."""
 
     @returns_deferred
     async def transact(

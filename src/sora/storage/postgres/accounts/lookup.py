@@ -4,9 +4,9 @@
 
 import json
 import math
-from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from ipaddress import ip_network
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import attrs
 from twisted.internet.defer import Deferred, succeed
@@ -20,6 +20,7 @@ from sora.storage.interfaces.accounts import (
     AccountLocation,
     AccountRow,
     AccountStatus,
+    AddressLookup,
     CredentialKind,
     LoginAccount,
     RecipientRow,
@@ -38,6 +39,8 @@ from sora.storage.postgres.connection.database_client import DatabaseClient
 from sora.storage.postgres.connection.statement import SqlStatement, format_integers
 from sora.storage.postgres.rows import clean_text, make_value
 from sora.storage.postgres.sql_store import SqlStore, StoragePolicy
+
+Layer = TypeVar("Layer", bound=AddressLookup)
 
 _IS_MOVED: Final = "(SELECT true FROM held_accounts AS k WHERE k.account_id = x.id AND k.state <> 'draining')"
 _FOR_EACH_ADDRESS: Final = """
@@ -296,14 +299,17 @@ class DatabaseLookup:
 class PostgresSignIns(SqlStore, LookupWrapper):
     """The methods of `AccountStore` that sign-ins and deliveries use.
 
-    Questions about addresses go to `lookup`, on which `app/wiring/address_lookup.py` stacks cells and user directory.
+    Questions about addresses go to `lookup`, a stack of layers that `app/wiring/address_lookup.py` describes.
     """
 
     def __init__(self, database: DatabaseClient, policy: StoragePolicy, trail: PostgresAuditTrail) -> None:
         SqlStore.__init__(self, database, policy, trail)
         LookupWrapper.__init__(self, DatabaseLookup(database, policy))
-        self.is_linked_elsewhere: Callable[[LoginAccount, ProviderLink, float], Awaitable[bool]] | None = None
-        """In the servers of a cell: asks `has_other_account` of the other cells."""
+
+    def add_lookup_layer(self, wrap: Callable[[AddressLookup], Layer]) -> Layer:
+        """Put a layer on top of the lookup, and return it. This is for layers that need the finished store."""
+        self.lookup = layer = wrap(self.lookup)
+        return layer
 
     @returns_deferred
     async def record_credential_uses(self, credentials: Collection[int]) -> None:
@@ -311,8 +317,6 @@ class PostgresSignIns(SqlStore, LookupWrapper):
 
     @returns_deferred
     async def link_provider(self, login: LoginAccount, link: ProviderLink, issued_before: float = math.inf) -> bool:
-        if self.is_linked_elsewhere is not None and await self.is_linked_elsewhere(login, link, issued_before):
-            return False
         values = {
             "account": login.account,
             "purpose": link.purpose.value,

@@ -4,6 +4,7 @@ A cell's store is made of these classes, so every way to create an address reser
 change of an account's names, and everything that withdraws access to it, is reported afterwards.
 """
 
+import math
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
 from datetime import datetime
@@ -15,8 +16,9 @@ from sora.core.address import find_released_address
 from sora.core.errors import AccountExists, Impossible, SoraError, Temporary
 from sora.core.ids import AccountId, PermanentId
 from sora.core.quota import QuotaLimits, QuotaUsage
-from sora.storage.interfaces.accounts import AccountChangeScope, AccountStatus
+from sora.storage.interfaces.accounts import AccountChangeScope, AccountStatus, LoginAccount
 from sora.storage.interfaces.model import NewMailbox
+from sora.storage.interfaces.single_sign_on import ProviderLink
 from sora.storage.postgres.accounts.administration import PostgresAccounts
 from sora.storage.postgres.accounts.administrators import PostgresAdministrators
 from sora.storage.postgres.accounts.credentials import PostgresCredentials
@@ -24,6 +26,7 @@ from sora.storage.postgres.accounts.quota import PostgresQuotas
 from sora.storage.postgres.accounts.second_factors import PostgresSecondFactors
 from sora.storage.postgres.accounts.single_sign_on import PostgresSingleSignOn
 from sora.storage.postgres.audit_trail import PostgresAuditTrail
+from sora.storage.postgres.cells.cell_lookup import CellLookup
 from sora.storage.postgres.cells.own_cell import PAGE_SIZE, CellMembership, OwnCell
 from sora.storage.postgres.connection.database_client import DatabaseClient
 from sora.storage.postgres.moves.deletion_notes import note_deletion
@@ -72,6 +75,14 @@ class CellAccounts(PostgresAccounts):
         self._router = cell.router
         self._membership = cell
         self._own_cell = OwnCell(database)
+        self.lookup = CellLookup(self.lookup, cell, self._own_cell)
+
+    @returns_deferred
+    async def link_provider(self, login: LoginAccount, link: ProviderLink, issued_before: float = math.inf) -> bool:
+        is_linked_elsewhere = self._membership.is_linked_elsewhere
+        if is_linked_elsewhere is not None and await is_linked_elsewhere(login, link, issued_before):
+            return False
+        return await super().link_provider(login, link, issued_before)
 
     async def _assign(self, addresses: Collection[str], assign: Callable[[], Awaitable[T]]) -> T:
         """Reserve addresses, and run the change that gives them to an account."""

@@ -1,7 +1,7 @@
 """Reads a cell's description from its database: its name and number, its addresses, and its size."""
 
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Final
 
 import psycopg2
@@ -11,8 +11,10 @@ from sora.core.errors import Impossible
 from sora.core.ids import ID_RANGE_BITS, PermanentId
 from sora.core.quota import QuotaLimits
 from sora.core.value import value
+from sora.storage.interfaces.accounts import LoginAccount
 from sora.storage.interfaces.cells import CellAccount, CellConflicts, CellDirectory, CellRow, DomainShare
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
+from sora.storage.interfaces.single_sign_on import ProviderLink
 from sora.storage.postgres.cells.directory import format_shares
 from sora.storage.postgres.cells.router import CellRouter
 from sora.storage.postgres.connection.database_client import DatabaseClient, DatabaseTransaction
@@ -155,6 +157,8 @@ class CellMembership:
 
     name: str
     router: CellRouter
+    is_linked_elsewhere: Callable[[LoginAccount, ProviderLink, float], Awaitable[bool]] | None = None
+    """In servers: asks `has_other_account` of the other cells."""
 
 
 @value
