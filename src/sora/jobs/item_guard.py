@@ -51,18 +51,16 @@ class ItemGuard:
     An item is a text that operators can understand: the key of an object, or a noun with an id.
     """
 
-    def __init__(self, job: str, *, clock: IReactorTime, interval: float) -> None:
+    def __init__(
+        self, job: str, stuck: StuckItemStore, objects: ObjectStore, *, clock: IReactorTime, interval: float
+    ) -> None:
         self._job = job
         self._clock = clock
         self._shown = 2 * interval + _SHOWN_MARGIN
-        self._stuck: StuckItemStore | None = None
-        self._objects: ObjectStore | None = None
+        self._stuck = stuck
+        self._objects = objects
         self._reported: dict[str, float] = {}
         """The items that `report` has recorded, with the time until which they are remembered."""
-
-    def connect(self, stuck: StuckItemStore, objects: ObjectStore) -> None:
-        """Name the stores. Until then nothing can be delayed, so each failure of an attempt ends the round."""
-        self._stuck, self._objects = stuck, objects
 
     # ------------------------------------------------------------ items that the guard delays
 
@@ -82,9 +80,7 @@ class ItemGuard:
             await work()
         except (CancelledError, StoreOutage, StorageFull, LeaseLost):
             raise
-        except Exception as error:
-            if self._stuck is None:
-                raise
+        except Exception as error:  # noqa: BLE001  a bug in one item must not stop the others
             await self.delay(items, error, access, pause=pause)
             job, item = self._job, min(items)
             if isinstance(error, SoraError):
@@ -98,7 +94,7 @@ class ItemGuard:
 
     async def attempt_if_due(self, item: str, work: Callable[[], Awaitable[object]], access: ObjectAccess) -> bool:
         """Do as `attempt`, but return False at once during the item's pause."""
-        if self._stuck is not None and await self._stuck.is_delayed(self._job, item):
+        if await self._stuck.is_delayed(self._job, item):
             return False
         return await self.attempt([item], work, access)
 
@@ -106,7 +102,7 @@ class ItemGuard:
         self, items: Collection[str], error: Exception, access: ObjectAccess = ObjectAccess.READ, *, pause: float = 0.0
     ) -> None:
         """Delay items after an error. Raises `StoreOutage`, or an error of the database, if others would fail too."""
-        pauses = [] if self._objects is None else list(PROBE_PAUSES)
+        pauses = list(PROBE_PAUSES)
         while await self._is_outage(error, access):
             if not pauses:
                 raise StoreOutage(str(error)) from error
@@ -115,18 +111,18 @@ class ItemGuard:
 
     async def forget(self, items: Collection[str]) -> None:
         """Record that items are done."""
-        if self._stuck is not None and items:
+        if items:
             await self._stuck.forget(self._job, items)
 
     async def list_due(self, limit: int) -> list[str]:
         """Return stuck items whose pause has ended."""
-        return [] if self._stuck is None else await self._stuck.list_due(self._job, limit=limit)
+        return await self._stuck.list_due(self._job, limit=limit)
 
     # ------------------------------------------------------------ items of queues that have their own pauses
 
     async def report(self, item: str, error: Exception, pause: float, access: ObjectAccess = ObjectAccess.READ) -> bool:
         """Show an item that its queue delays for `pause` seconds; return False in an outage, and never fail."""
-        if self._stuck is None or await self._is_outage(error, access):
+        if await self._is_outage(error, access):
             return False
         try:
             await self._record_failure([item], error, pause)
@@ -148,25 +144,67 @@ class ItemGuard:
     # ------------------------------------------------------------ both
 
     async def _record_failure(self, items: Collection[str], error: Exception, pause: float) -> None:
-        if self._stuck is not None:
-            # The text of an unexpected error may quote mail.
-            reason = str(error) if isinstance(error, SoraError) else f"internal error ({type(error).__name__})"
-            await self._stuck.delay(self._job, items, reason, shown=pause + self._shown)
+        # The text of an unexpected error may quote mail.
+        reason = str(error) if isinstance(error, SoraError) else f"internal error ({type(error).__name__})"
+        await self._stuck.delay(self._job, items, reason, shown=pause + self._shown)
 
     async def _is_outage(self, error: Exception, access: ObjectAccess) -> bool:
         """Return whether an error comes from the object store, and another object fails too."""
-        if isinstance(error, BodyMissing) or not isinstance(
-            error, ObjectStoreUnavailable | BodyUnavailable | StorageFull
-        ):
+        if not _is_from_object_store(error):
             return False
-        if self._objects is None:
-            return True
         probe = aio.start(_probe_objects(self._objects, access))
         try:
             await aio.timeout(probe, PROBE_TIMEOUT, self._clock, lambda: StoreOutage("no answer"))
         except SoraError:
             return True
         return False
+
+
+class NoItemGuard:
+    """Stands for the `ItemGuard` of a job that runs by itself. Nothing is recorded, so a failure ends the round."""
+
+    async def attempt(
+        self,
+        items: Collection[str],
+        work: Callable[[], Awaitable[object]],
+        access: ObjectAccess = ObjectAccess.READ,
+        *,
+        pause: float = 0.0,
+    ) -> bool:
+        """Do the work, and raise its error."""
+        await work()
+        return True
+
+    async def attempt_if_due(self, item: str, work: Callable[[], Awaitable[object]], access: ObjectAccess) -> bool:
+        """Do as `attempt`."""
+        return await self.attempt([item], work, access)
+
+    async def delay(
+        self, items: Collection[str], error: Exception, access: ObjectAccess = ObjectAccess.READ, *, pause: float = 0.0
+    ) -> None:
+        """Raise `StoreOutage` for any error of the object store."""
+        if _is_from_object_store(error):
+            raise StoreOutage(str(error)) from error
+
+    async def forget(self, items: Collection[str]) -> None:
+        """Do nothing."""
+
+    async def list_due(self, limit: int) -> list[str]:
+        """Return no items."""
+        return []
+
+    async def report(self, item: str, error: Exception, pause: float, access: ObjectAccess = ObjectAccess.READ) -> bool:
+        """Return False: the item is not shown."""
+        return False
+
+    async def withdraw(self, item: str) -> None:
+        """Do nothing."""
+
+
+def _is_from_object_store(error: Exception) -> bool:
+    """A missing body is an answer of the object store, not its failure."""
+    is_failure = isinstance(error, ObjectStoreUnavailable | BodyUnavailable | StorageFull)
+    return is_failure and not isinstance(error, BodyMissing)
 
 
 async def _probe_objects(objects: ObjectStore, access: ObjectAccess) -> None:

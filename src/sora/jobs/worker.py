@@ -12,9 +12,11 @@ from twisted.python.failure import Failure
 
 from sora import aio
 from sora.core.errors import Temporary
-from sora.jobs.item_guard import ItemGuard
+from sora.jobs.item_guard import ItemGuard, NoItemGuard
 from sora.jobs.pacing import JobPacer
 from sora.observe import metrics
+from sora.storage.interfaces.objects import ObjectStore
+from sora.storage.interfaces.stuck_items import StuckItemStore
 
 log = Logger()
 
@@ -52,8 +54,8 @@ class BackgroundWorker(Service):
         backoff_base: float = 1.0,
         backoff_max: float = 30.0,
     ) -> None:
-        self.name = name
-        self.guard = ItemGuard(name, clock=clock, interval=interval)
+        self.name: str = name
+        self.guard: ItemGuard | NoItemGuard = NoItemGuard()
         """Keeps one item that fails from stopping the others."""
         self.pacer: JobPacer | None = None
         """Set for a job whose work can wait while clients keep the processors busy."""
@@ -70,6 +72,10 @@ class BackgroundWorker(Service):
         self._wake_timer: IDelayedCall | None = None
         self._unsubscribe: Callable[[], None] | None = None
         self._failures = metrics.JOB_FAILURES.labels(name)
+
+    def guard_items(self, stuck: StuckItemStore, objects: ObjectStore) -> None:
+        """Let items that fail be delayed and shown in health. A server does this for each of its jobs."""
+        self.guard = ItemGuard(self.name, stuck, objects, clock=self._clock, interval=self._interval)
 
     async def step(self) -> bool:
         """Run one limited round; return True to start the next one at once."""

@@ -16,7 +16,7 @@ from tests.integration.postgres import test_text_pack_jobs
 class StuckItemTests(test_text_pack_jobs.PackJobCase):
     async def run_job(self, job: Any) -> list[str]:
         """Run a job until it is idle, and return the stuck items."""
-        job.guard.connect(self.store.stuck_items, self.objects)
+        job.guard_items(self.store.stuck_items, self.objects)
         for _ in range(20):
             if not await job.step():
                 return [item for (item,) in self.sql("SELECT item FROM stuck_items ORDER BY item")]

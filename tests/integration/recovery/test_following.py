@@ -211,7 +211,7 @@ class RestoreFromPlaceTests(FollowingCase):
         result = await self.restore()
         self.assertEqual((result.losses, result.is_verifying), ([], True))
         job = BodyVerifier(self.store, self.objects, reactor=reactor)
-        job.guard.connect(self.store.stuck_items, self.objects)
+        job.guard_items(self.store.stuck_items, self.objects)
         while await job.step():
             pass
         [stuck] = await self.store.stuck_items.summarize()

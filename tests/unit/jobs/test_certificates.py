@@ -29,7 +29,7 @@ class CertificateMirrorTests(unittest.TestCase):
         stores: Any = SimpleNamespace(list_certificates=lambda: succeed(listing), get=read)
         job = CertificateMirror(CertificateDirectory(folder, names, stores, stores, reactor=reactor), clock=reactor)
         stuck = MemoryStore(reactor).stuck_items
-        job.guard.connect(stuck, MemoryObjects(reactor))
+        job.guard_items(stuck, MemoryObjects(reactor))
         await job.step()
         self.assertEqual([make_pair_path(folder, name).exists() for name in names], [False, True])
         self.assertEqual([work.item for work in await stuck.summarize()], ["a.example"])

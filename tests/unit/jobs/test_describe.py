@@ -117,7 +117,7 @@ class DescriberTests(unittest.SynchronousTestCase):
     def test_body_that_has_failed_is_described_when_it_can_be_read_again(self) -> None:
         self.patch(job, "_CHECKED_AGAIN", 0)
         stuck = self.fixture.store.stuck_items
-        self.describer.guard.connect(stuck, self.fixture.objects)
+        self.describer.guard_items(stuck, self.fixture.objects)
         self.store_outdated(2)
         first = self.fixture.store.state.bodies[BodyId(1)]
         data, first.staged = first.staged, None

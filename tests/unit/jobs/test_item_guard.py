@@ -21,8 +21,8 @@ class ItemGuardTests(unittest.SynchronousTestCase):
         self.clock = Clock()
         self.stuck, self.objects = MemoryStore(self.clock).stuck_items, MemoryObjects(self.clock)
         self.job = BackgroundWorker("job", clock=self.clock, interval=60.0)
+        self.job.guard_items(self.stuck, self.objects)
         self.guard = self.job.guard
-        self.guard.connect(self.stuck, self.objects)
 
     def attempt(self, error: Exception | None, access: ObjectAccess = ObjectAccess.READ) -> "Deferred[bool]":
         return aio.start(self.guard.attempt(["a"], lambda: succeed(None) if error is None else fail(error), access))

@@ -108,7 +108,7 @@ class LeftQueueTests(unittest.SynchronousTestCase):
         self.assertEqual(self.successResultOf(self.store.outbox.list_messages()), [])
 
     def test_damaged_file_stays_and_does_not_hold_up_the_others(self) -> None:
-        self.job.guard.connect(self.store.stuck_items, MemoryObjects(self.clock))
+        self.job.guard_items(self.store.stuck_items, MemoryObjects(self.clock))
         self.leave("pending", 1)
         self.leave("pending", 2)
         (self.path / "pending" / "1.json").write_text('{"half')

@@ -50,7 +50,7 @@ class StuckItemTests(unittest.SynchronousTestCase):
         self.stuck = MemoryStore(self.clock).stuck_items
 
     def start(self, job: DayKeeper | Expirer) -> None:
-        job.guard.connect(self.stuck, MemoryObjects(self.clock))
+        job.guard_items(self.stuck, MemoryObjects(self.clock))
         job.startService()
         self.addCleanup(job.stopService)
         self.clock.advance(0)

@@ -157,7 +157,7 @@ class UploaderTests(unittest.SynchronousTestCase):
 
     def test_body_that_fails_again_is_stuck_until_it_is_uploaded_unless_the_store_is_away(self) -> None:
         stuck, probed = MemoryStore(self.clock).stuck_items, MemoryObjects(self.clock)
-        self.uploader.guard.connect(stuck, probed)
+        self.uploader.guard_items(stuck, probed)
         self.uploader.startService()
         refused, shown = ObjectStoreUnavailable("403"), []
         for attempts, (error, is_away) in enumerate(

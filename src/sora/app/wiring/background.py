@@ -68,7 +68,7 @@ class BackgroundJobs:
             self._start_job(job)
 
     def _start_job(self, job: BackgroundWorker) -> None:
-        job.guard.connect(self._services.store.stuck_items, self._services.storage.objects)
+        job.guard_items(self._services.store.stuck_items, self._services.storage.objects)
         job.startService()
 
     def wake_uploader(self) -> None:
