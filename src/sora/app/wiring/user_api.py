@@ -31,6 +31,7 @@ from sora.servers.http.memory import SendingMemory
 from sora.servers.http.server import HttpServerLimits, RequestHandler
 from sora.servers.jmap.calls.context import JmapServices, WebPushServices
 from sora.servers.jmap.responder import JmapResponder
+from sora.servers.use_cases.browser_sign_in import BrowserSignIn
 from sora.servers.use_cases.caller import RunInThread, UserEventListener, UserServices
 from sora.servers.user_api.calls import UserApiCallHandler
 from sora.servers.user_api.factory import UserApi
@@ -51,8 +52,65 @@ def make_user_api(
     event_listeners: set[UserEventListener],
 ) -> UserApi:
     """Return the user API of a server. `rules` are its throttle rules; all servers share the other keywords."""
-    store, reactor = process.store, process.reactor
-    gate = SignInGate(
+    gate = _make_gate(configuration, server, authenticator, rules)
+    services = _make_user_services(
+        process,
+        configuration,
+        server,
+        gate,
+        run_in_thread=run_in_thread,
+        sending_memory=sending_memory,
+        event_listeners=event_listeners,
+    )
+    connection_limits = HttpConnectionLimits(
+        server.allowed_hosts or LOOPBACK,
+        configuration.max_connections(server),
+        per_address_max=server.max_connections_per_ip,
+    )
+    return UserApi(
+        _stack_responders(process, configuration, server, services),
+        connection_limits,
+        services,
+        HttpServerLimits(min_upload_per_minute=server.min_upload_per_minute),
+    )
+
+
+def _stack_responders(
+    process: ServerServices, configuration: Configuration, server: ServerSection, services: UserServices
+) -> RequestHandler:
+    """Return the handler of all requests. Each responder passes those that are not its own to the one before it."""
+    origins, trusted = server.allowed_origins, configuration.trusted_networks(server)
+    calls = UserApiCallHandler(
+        OPERATIONS, services, message_max=configuration.limits.message_max, allowed_origins=origins, trusted=trusted
+    )
+    jmap = _make_jmap_services(process, configuration, server, services)
+    responder: RequestHandler = JmapResponder(jmap, calls, allowed_origins=origins, trusted=trusted)
+    if server.webmail:
+        files = (
+            OwnWebmailFiles(appearance=make_appearance(configuration.appearance))
+            if server.webmail is True
+            else WebmailFiles(server.webmail)
+        )
+        responder = WebmailResponder(
+            responder,
+            services,
+            files,
+            sign_in=_make_webmail_sign_in(process, configuration, services),
+            unsubscriber=ListUnsubscriber(process.reactor),
+            trusted=trusted,
+            max_unsubscribes=server.max_unsubscribes,
+        )
+    if server.tls and configuration.list_started_servers(AUTOCONFIG):
+        # Mail programs look for settings on port 443 too, which may be the webmail's.
+        autoconfig = make_autoconfig(configuration, server, process.address_lookup.has_domain, process.reactor)
+        responder = SharedPortResponder(autoconfig, responder)
+    return responder
+
+
+def _make_gate(
+    configuration: Configuration, server: ServerSection, authenticator: Authenticator, rules: ThrottleRules
+) -> SignInGate:
+    return SignInGate(
         authenticator,
         "http",
         partial(
@@ -65,7 +123,11 @@ def make_user_api(
         # A web application on this host signs in for all users, so loopback is throttled too.
         rules=attrs.evolve(rules, exempt_loopback=False),
     )
-    sessions = TokenSessions(
+
+
+def _make_sessions(process: ServerServices, server: ServerSection) -> TokenSessions:
+    store = process.store
+    return TokenSessions(
         store.sessions,
         process.login_account_cache,
         now=time.time,
@@ -75,56 +137,71 @@ def make_user_api(
         token_lifetime=server.token_duration,
         age_max=server.session_duration,
     )
-    auth = configuration.auth
-    services = UserServices(
-        clock=reactor,
+
+
+def _make_user_services(
+    process: ServerServices,
+    configuration: Configuration,
+    server: ServerSection,
+    gate: SignInGate,
+    *,
+    run_in_thread: RunInThread,
+    sending_memory: SendingMemory,
+    event_listeners: set[UserEventListener],
+) -> UserServices:
+    store, namespaced = process.store, process.namespaced_store
+    admin_apis = configuration.list_started_servers(HTTP_API)
+    return UserServices(
+        # The process
+        clock=process.reactor,
         now=time.time,
         run_in_thread=run_in_thread,
         run_parsing=process.parsing.run_by_size,
+        wake_uploader=process.wake_uploader,
+        sending_memory=sending_memory,
+        event_listeners=event_listeners,
+        # Signing in, and passwords
         gate=gate,
-        sessions=sessions,
-        mailboxes=MailboxUseCases(process.namespaced_store.mailboxes),
-        mailbox_store=process.namespaced_store.mailboxes,
-        sharing=process.namespaced_store.sharing,
-        messages=process.namespaced_store.messages,
+        sessions=_make_sessions(process, server),
+        accounts=store.accounts,
+        credentials=store.credentials,
+        credentials_max=configuration.auth.credentials_max,
+        hashing=make_hasher(configuration.auth),
+        password_changes=server.password_changes,
+        # Reading mail
+        mailboxes=MailboxUseCases(namespaced.mailboxes),
+        mailbox_store=namespaced.mailboxes,
         mailbox_states=process.mailbox_states,
+        sharing=namespaced.sharing,
+        messages=namespaced.messages,
         reader=process.message_reader,
         searcher=process.searcher,
         orders=process.message_orders,
+        # Changing and restoring mail
         changer=process.message_changer,
         appender=process.appender,
         quota_watch=process.quota_watch,
+        quota_store=store.quotas,
+        recovery=MailRecovery(store),
+        grace_period=configuration.cleanup.grace_period,
+        # Filters and forwards
         scripts=process.make_scripts(),
         extensions=process.sieve_extensions,
         vacations=store.vacations,
         forward_rules=process.forward_rules,
         has_relay=bool(configuration.relay.type),
-        accounts=store.accounts,
-        password_changes=server.password_changes,
-        credentials=store.credentials,
-        hashing=make_hasher(auth),
-        credentials_max=auth.credentials_max,
-        recovery=MailRecovery(store),
-        quota_store=store.quotas,
-        grace_period=configuration.cleanup.grace_period,
-        call_records=store.api_keys,
+        # Records of calls
         audit_trail=store.audit_trail,
-        calls_kept=max(
-            [api_server.audit_kept for api_server in configuration.list_started_servers(HTTP_API)],
-            default=server.audit_kept,
-        ),
-        wake_uploader=process.wake_uploader,
-        sending_memory=sending_memory,
-        event_listeners=event_listeners,
+        call_records=store.api_keys,
+        calls_kept=max((admin_api.audit_kept for admin_api in admin_apis), default=server.audit_kept),
     )
-    calls = UserApiCallHandler(
-        OPERATIONS,
-        services,
-        message_max=configuration.limits.message_max,
-        allowed_origins=server.allowed_origins,
-        trusted=configuration.trusted_networks(server),
-    )
-    jmap = JmapServices(
+
+
+def _make_jmap_services(
+    process: ServerServices, configuration: Configuration, server: ServerSection, services: UserServices
+) -> JmapServices:
+    store = process.store
+    return JmapServices(
         **attrs.asdict(services, recurse=False),
         store=process.namespaced_store,
         views=AccountViewCache(
@@ -132,7 +209,7 @@ def make_user_api(
             process.mailbox_states,
             services.reader,
             store.thread_links,
-            clock=reactor,
+            clock=process.reactor,
             find_key=process.token_key.get_key,
         ),
         departures=store.departures,
@@ -152,66 +229,49 @@ def make_user_api(
             is_sealing=configuration.storage.sealing.enabled,
         ),
         background=process.parsing.run,
-        limits=JmapLimits(
-            max_size_upload=configuration.limits.message_max,
-            max_size_request=server.max_size_request,
-            max_size_response=server.max_size_response,
-            max_size_read=server.max_size_read,
-            max_size_stored=server.max_size_stored,
-            max_steps_in_request=server.max_steps_in_request,
-            max_concurrent_requests=server.max_concurrent_requests,
-            max_calls_in_request=server.max_calls_in_request,
-            max_objects_in_get=server.max_objects_in_get,
-            max_objects_in_set=server.max_objects_in_set,
-            max_contacts=server.max_contacts,
-            max_size_contact=server.max_size_contact,
-            max_size_contacts=server.max_size_contacts,
-        ),
+        limits=_make_jmap_limits(configuration, server),
         sending=configuration.submission,
-        web_push=WebPushServices(
-            store.push_subscriptions,
-            make_destinations(configuration),
-            partial(read_application_key, process.token_key),
-            configuration.web_push.new_subscriptions_per_hour,
-        )
-        if configuration.web_push.enabled
-        else None,
+        web_push=_make_web_push(process, configuration) if configuration.web_push.enabled else None,
     )
-    trusted = configuration.trusted_networks(server)
-    responder: RequestHandler = JmapResponder(jmap, calls, allowed_origins=server.allowed_origins, trusted=trusted)
-    if server.webmail:
-        files = (
-            OwnWebmailFiles(appearance=make_appearance(configuration.appearance))
-            if server.webmail is True
-            else WebmailFiles(server.webmail)
-        )
-        responder = WebmailResponder(
-            responder,
-            services,
-            files,
-            sign_in=make_browser_sign_in(
-                configuration,
-                store,
-                gate,
-                sessions,
-                reactor,
-                run_in_thread=run_in_thread,
-                cookie=COOKIE,
-                admit=partial(admit_to_webmail, services),
-            ),
-            unsubscriber=ListUnsubscriber(reactor),
-            trusted=trusted,
-            max_unsubscribes=server.max_unsubscribes,
-        )
-    if server.tls and configuration.list_started_servers(AUTOCONFIG):
-        # Mail programs look for settings on port 443 too, which may be the webmail's.
-        autoconfig = make_autoconfig(configuration, server, process.address_lookup.has_domain, reactor)
-        responder = SharedPortResponder(autoconfig, responder)
-    connection_limits = HttpConnectionLimits(
-        server.allowed_hosts or LOOPBACK,
-        configuration.max_connections(server),
-        per_address_max=server.max_connections_per_ip,
+
+
+def _make_jmap_limits(configuration: Configuration, server: ServerSection) -> JmapLimits:
+    return JmapLimits(
+        max_size_upload=configuration.limits.message_max,
+        max_size_request=server.max_size_request,
+        max_size_response=server.max_size_response,
+        max_size_read=server.max_size_read,
+        max_size_stored=server.max_size_stored,
+        max_steps_in_request=server.max_steps_in_request,
+        max_concurrent_requests=server.max_concurrent_requests,
+        max_calls_in_request=server.max_calls_in_request,
+        max_objects_in_get=server.max_objects_in_get,
+        max_objects_in_set=server.max_objects_in_set,
+        max_contacts=server.max_contacts,
+        max_size_contact=server.max_size_contact,
+        max_size_contacts=server.max_size_contacts,
     )
-    return UserApi(
-        responder, connection_limits, services, HttpServerLimits(min_upload_per_minute=server.min_upload_per_minute)
+
+
+def _make_web_push(process: ServerServices, configuration: Configuration) -> WebPushServices:
+    return WebPushServices(
+        process.store.push_subscriptions,
+        make_destinations(configuration),
+        partial(read_application_key, process.token_key),
+        configuration.web_push.new_subscriptions_per_hour,
+    )
+
+
+def _make_webmail_sign_in(
+    process: ServerServices, configuration: Configuration, services: UserServices
+) -> BrowserSignIn:
+    return make_browser_sign_in(
+        configuration,
+        process.store,
+        services.gate,
+        services.sessions,
+        process.reactor,
+        run_in_thread=services.run_in_thread,
+        cookie=COOKIE,
+        admit=partial(admit_to_webmail, services),
     )
