@@ -61,8 +61,8 @@ class HealthPart {
 
 const listTroubled = (answer) => answer.parts.filter((part) => part.status !== "healthy").map((part) => part.name);
 
-/** The headings for backups that would not outlast the host, by the first words of the server's sentence. */
-const BACKUP_RISKS = { "none was made": () => t("health.no-backup"), "warning:": () => t("health.local-backup") };
+/** The headings for backups that would not outlast the host, by the server's `risk`. */
+const BACKUP_RISKS = { "no-backup": () => t("health.no-backup"), "local-backup": () => t("health.local-backup") };
 
 const overview = new HealthPart(
   1,
@@ -71,9 +71,9 @@ const overview = new HealthPart(
     const troubled = listTroubled(answer);
     // The server may be saved by other means, so this is no fault; but the page must not suggest that it is saved.
     const backups = answer.parts.find((part) => part.name === "backups" && part.status === "healthy");
-    const risk = Object.entries(BACKUP_RISKS).find(([opening]) => backups?.detail.startsWith(opening));
+    const risk = BACKUP_RISKS[backups?.risk];
     const isUnsaved = (part) => risk && part === backups;
-    const calm = risk ? risk[1]() : t("health.fine");
+    const calm = risk ? risk() : t("health.fine");
     const tile = (part) => html`<li class=${isUnsaved(part) ? "unknown" : part.status}>
     <b>${part.name}${part.status === "healthy" ? "" : `: ${t(`health.${part.status}`)}`}</b><span
       class="about">${part.detail}</span></li>`;

@@ -11,15 +11,23 @@ import { icon } from "./webmail/views/icons.js";
 
 const DAY = 86_400_000;
 const RULE_LINES_MAX = 12;
-/** The actions of filters as the trace records them, with the text for each. */
+
+// The database keeps the reasons of a delivery only as texts, also those that earlier releases have stored. So these
+// texts are a format: `mail/delivery/list_delivery.py` and `describe_action` in `sieve/actions.py` write it.
+const FORWARDED = "forwarded";
+const HAS_ANOTHER_COPY = "the account has another copy";
+const NOT_FORWARDED = /^not forwarded to all targets: (.*)/;
+const REDIRECTED = /^redirect to (.+)$/;
+/** The actions of filters, with the text for each. */
 const ACTIONS = [
   [/^file into (.+?)(?: with .*)?$/, "trace.filed"],
-  [/^redirect to (.+)$/, "trace.redirected"],
+  [REDIRECTED, "trace.redirected"],
   [/^drop$/, "trace.discarded"],
   [/^refuse: /, "trace.rejected"],
   [/^answer: /, "trace.answered"],
   [/^notify /, "trace.notified"],
 ];
+
 const NO_SEARCH = { sender: "", recipient: "", message_id: "", days: "" };
 
 const form = { ...NO_SEARCH };
@@ -77,9 +85,9 @@ async function readRule(email, script, line) {
 }
 
 function describeAction(delivery, reason) {
-  if (reason === "forwarded") return ["forward", t("trace.forwarded")];
-  if (reason === "the account has another copy") return ["copy", t("trace.duplicate")];
-  const [, why] = /^not forwarded to all targets: (.*)/.exec(reason) ?? [];
+  if (reason === FORWARDED) return ["forward", t("trace.forwarded")];
+  if (reason === HAS_ANOTHER_COPY) return ["copy", t("trace.duplicate")];
+  const [, why] = NOT_FORWARDED.exec(reason) ?? [];
   if (why) return ["junk", t("trace.not-forwarded", { reason: why })];
   const [, words = reason, script, line] = /^(.*) \((.+):(\d+)\)$/s.exec(reason) ?? [];
   const [pattern, key] = ACTIONS.find(([one]) => one.test(words)) ?? [];
@@ -128,7 +136,7 @@ function findState({ outcome, now, removed, filtered }) {
   if (outcome === "deferred") return ["waiting", "suspended"];
   if (now.length) return ["delivered", "active"];
   if (removed || outcome !== "taken") return ["deleted", "suspended"];
-  return filtered.some((one) => /^(forwarded|redirect to )/.test(one)) ? ["forwarded", "active"] : ["not-kept", "suspended"];
+  return filtered.some((one) => one === FORWARDED || REDIRECTED.test(one)) ? ["forwarded", "active"] : ["not-kept", "suspended"];
 }
 
 function story({ at, sender, recipient }, [state, kind], events, remark = "") {

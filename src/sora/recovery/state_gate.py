@@ -3,6 +3,7 @@
 import math
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
+from enum import Enum
 from functools import partial
 from typing import Final, TypeVar
 
@@ -28,11 +29,16 @@ T = TypeVar("T")
 
 _CHECK_TIME_MAX: Final = 3.0
 """Seconds for which a start or a lookup waits for the object store. The job `writer_watch` waits longer."""
-_DOUBT_TEXT: Final = "the database may have been restored, and the object store must answer to tell"
-_WAITING_TEXT: Final = "after a restore or a fail-over, the database waits for its operator"
-_CELL_TEXT: Final = "the database of the address's cell may have been restored, and has not been checked yet"
 CELL_CHECK_LIFETIME: Final = 0.1
 """Seconds for which a check of another cell counts. Loading a dump takes longer."""
+
+
+class _HoldReason(Enum):
+    """Why a gate holds mail. The value is the text that clients get."""
+
+    DOUBT = "the database may have been restored, and the object store must answer to tell"
+    WAITING = "after a restore or a fail-over, the database waits for its operator"
+    OTHER_CELL = "the database of the address's cell may have been restored, and has not been checked yet"
 
 
 class StateGate(LookupWrapper, ABC):
@@ -50,8 +56,8 @@ class StateGate(LookupWrapper, ABC):
         self._cleared_connections = -1
         """The number of connections that had been opened when the database was last found to be up to date."""
         self._running_check: aio.SharedResult[None] | None = None
-        self._reason = ""
-        """Why the last check has held mail; empty if it has not."""
+        self._reason: _HoldReason | None = None
+        """Why the last check has held mail; None if it has not."""
 
     @property
     def _is_cleared(self) -> bool:
@@ -72,7 +78,7 @@ class StateGate(LookupWrapper, ABC):
             while not self._is_cleared:
                 connections = self._counters.connected
                 await self._rule_out_set_back()
-                self._cleared_connections, self._reason = connections, ""
+                self._cleared_connections, self._reason = connections, None
         finally:
             self._running_check = None
 
@@ -84,13 +90,13 @@ class StateGate(LookupWrapper, ABC):
     async def _check_sign_in(self) -> None:
         """Raise `AddressPassesOn` if not even passwords may be trusted. The gate is not cleared."""
 
-    def _report_hold(self, reason: str, detail: str) -> AddressPassesOn:
+    def _report_hold(self, reason: _HoldReason, detail: str) -> AddressPassesOn:
         if not self._is_serving:
             return AddressPassesOn(detail)
-        if reason != self._reason:
+        if reason is not self._reason:
             log.warn("mail is deferred: {why}", event="mail-held", why=detail)
         self._reason = reason
-        return AddressPassesOn(reason)
+        return AddressPassesOn(reason.value)
 
     def _ask_between_checks(self, ask: "Callable[[], Deferred[T]]") -> "Deferred[T]":
         """The question itself may open the first connection to another copy."""
@@ -173,11 +179,11 @@ class OwnDatabaseGate(StateGate):
             except (ObjectStoreUnavailable, ConfigurationInvalid) as error:
                 if find_state(record) is DatabaseState.UNCHECKED and self._needs_journal:
                     self._state = DatabaseState.UNCHECKED
-                    raise self._report_hold(_DOUBT_TEXT, f"{_DOUBT_TEXT}: {error}") from None
+                    raise self._report_hold(_HoldReason.DOUBT, f"{_HoldReason.DOUBT.value}: {error}") from None
                 record = attrs.evolve(record, is_checked=True)
         self._state = find_state(record)
         if not is_allowed(self._state, Activity.USE_ADDRESSES):
-            raise self._report_hold(_WAITING_TEXT, explain_state(record) or "")
+            raise self._report_hold(_HoldReason.WAITING, explain_state(record) or "")
 
     async def _compare_with_journal(self, record: JournalRecord) -> JournalRecord:
         try:
@@ -192,7 +198,10 @@ class OwnDatabaseGate(StateGate):
 
     async def _check_sign_in(self) -> None:
         # The object store may hang. The job `writer_watch` keeps asking it.
-        if self._reason == _DOUBT_TEXT and find_state(await self._journal.read_record()) is DatabaseState.UNCHECKED:
+        if (
+            self._reason is _HoldReason.DOUBT
+            and find_state(await self._journal.read_record()) is DatabaseState.UNCHECKED
+        ):
             return
         try:
             await self.check_addresses()
@@ -225,7 +234,7 @@ class OtherCellGate(StateGate):
     async def _rule_out_set_back(self) -> None:
         if await self._cell.may_have_old_addresses():
             step = "start one of its nodes and follow its `sora-admin doctor`, or run `sora-admin cells sync`"
-            raise self._report_hold(_CELL_TEXT, f"the cell {self._name} may have been restored: {step}")
+            raise self._report_hold(_HoldReason.OTHER_CELL, f"the cell {self._name} may have been restored: {step}")
         self._cleared_until = self._reactor.seconds() + CELL_CHECK_LIFETIME
 
     async def _check_sign_in(self) -> None:

@@ -207,7 +207,10 @@ REASON_MAX = 60
 
 
 def describe_action(action: Action) -> str:
-    """Return for instance `file into Work (main:3)`; without the script and line if no line caused the action."""
+    """Return for instance `file into Work (main:3)`; without the script and line if no line caused the action.
+
+    The trace stores this text, and `admin_page/trace.js` recognises it, so its words must not change.
+    """
     match action:
         case FileAction():
             flags = f" with {' '.join(action.flags)}" if action.flags else ""

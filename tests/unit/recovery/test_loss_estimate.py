@@ -15,7 +15,7 @@ from sora.observe import metrics
 from sora.observe.meters import read_value
 from sora.recovery.backup.disks import PlaceDistance
 from sora.recovery.backup.loss_estimate import LossEstimate, estimate_loss, make_backup_setup, update_backup_lag
-from sora.storage.interfaces.backups import BackupRecord, FollowingProgress
+from sora.storage.interfaces.backups import BackupRecord, BackupRisk, FollowingProgress
 from sora.storage.interfaces.journal import JournalRecord
 from tests.memory.backups import MemoryBackups
 from tests.memory.journal import MemoryJournal
@@ -150,6 +150,7 @@ class LossEstimateTests(unittest.SynchronousTestCase):
         self.distance = PlaceDistance.SAME_DISK
         self.assert_estimate(f"all mail would be lost, because {DIRECTORY} is on the same disk", step="backup.place")
         self.assertTrue(self.estimate().sentence.startswith("warning: "))
+        self.assertIs(self.estimate().risk, BackupRisk.LOCAL_BACKUP)
 
     def test_older_backup_elsewhere_counts_before_a_place_on_the_same_disk(self) -> None:
         self.settings, self.distance = make_settings(DIRECTORY), PlaceDistance.SAME_DISK

@@ -43,6 +43,11 @@ from sora.storage.interfaces.accounts import AccountStatus, RecipientRow
 from sora.storage.interfaces.forwards import ForwardTarget, MemberCopy
 from sora.storage.interfaces.outbox import DsnOptions, NewOutgoing, OutgoingReason, RememberedKey
 
+# The trace stores these reasons, and `admin_page/trace.js` recognises them, so their words must not change.
+_FORWARDED: Final = "forwarded"
+_NOT_FORWARDED: Final = "not forwarded to all targets"
+_HAS_ANOTHER_COPY: Final = "the account has another copy"
+
 _NO_RELAY_OBSTACLE: Final = ForwardObstacle("no relay is configured", ObstacleKind.TEMPORARY)
 _INACTIVE_OBSTACLE: Final = ForwardObstacle("the account is not active", ObstacleKind.TEMPORARY)
 _NO_TARGET_OBSTACLE: Final = ForwardObstacle("no target takes it")
@@ -164,7 +169,7 @@ class ListDelivery:
         if self._copy_key is None or not await scripts.find_remembered_keys(account, [self._copy_key]):
             return False
         self._outcomes[account] = HandledWithoutFiling()
-        self._delivery.reasons[self._expansion.accounts[account].full_address] = ("the account has another copy",)
+        self._delivery.reasons[self._expansion.accounts[account].full_address] = (_HAS_ANOTHER_COPY,)
         return True
 
     # ------------------------------------------------------------ one forward
@@ -202,7 +207,7 @@ class ListDelivery:
         found.is_served = bool(is_taken_here or outside or found.elsewhere)
         if found.is_served and obstacle is None:
             copies = decision.copies if keeps_copy else ()
-            return attrs.evolve(decision, copies=copies, reasons=(*decision.reasons, "forwarded"))
+            return attrs.evolve(decision, copies=copies, reasons=(*decision.reasons, _FORWARDED))
         return self._keep_unforwarded(forward, obstacle or _NO_TARGET_OBSTACLE, is_served=found.is_served)
 
     def _keep_unforwarded(
@@ -219,7 +224,7 @@ class ListDelivery:
                 address=forward.owner.recipient.address,
                 why=why,
             )
-        return attrs.evolve(decision, reasons=(*decision.reasons, f"not forwarded to all targets: {why}"))
+        return attrs.evolve(decision, reasons=(*decision.reasons, f"{_NOT_FORWARDED}: {why}"))
 
     def _refuse_if_unread(self, forward: ExpandedForward, obstacle: ForwardObstacle) -> None:
         """Raise an error for a message that no target takes, unless somebody reads it in the forwarding account."""

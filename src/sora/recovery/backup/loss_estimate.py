@@ -17,7 +17,7 @@ from sora.config.storage import S3Section, is_local_host
 from sora.observe import metrics
 from sora.recovery.backup.disks import DiskProbe, PlaceDistance, make_write_setting
 from sora.recovery.states import Activity, find_state, is_allowed
-from sora.storage.interfaces.backups import BackupRecord, FollowingProgress
+from sora.storage.interfaces.backups import BackupRecord, BackupRisk, FollowingProgress
 
 if TYPE_CHECKING:
     from sora.aio import Reactor
@@ -66,6 +66,8 @@ class LossEstimate:
     """Whether something does not work as it is set up. Backups that are missing or on this host may be intended."""
     next_step: str | None
     """Advice for the operator; None if all is well."""
+    risk: BackupRisk | None
+    """None if a backup is elsewhere."""
 
 
 @attrs.frozen
@@ -113,30 +115,31 @@ async def estimate_loss(
     if best is None:
         loss = f"its configuration and its keys would be lost, and {loss}" if loss else "all mail would be lost"
         step = f"run {format_command('backup --to DIRECTORY --keep 30d')} every night"
-        clauses = [f"none was made with sora-admin backup: {_OPENING}{loss}"]
+        risk, clauses = BackupRisk.NO_BACKUP, [f"none was made with sora-admin backup: {_OPENING}{loss}"]
     elif not surviving:
         where = f"{best} {_ON_THIS_HOST[distances[best]]}"
         loss = (
             f"the backups would be lost ({where}), and {loss}" if loss else f"all mail would be lost, because {where}"
         )
         step = "set backup.place to a bucket or a mount of another host and restart the server, or copy the backups"
-        clauses = [f"warning: {_OPENING}{loss}"]
+        risk, clauses = BackupRisk.LOCAL_BACKUP, [f"warning: {_OPENING}{loss}"]
     else:
-        condition = ", provided that its disk survives" * (distances[best] is PlaceDistance.UNKNOWN)
+        condition = ", provided that its disk survives" if distances[best] is PlaceDistance.UNKNOWN else ""
         if facts.progress is not None and facts.progress.place == best and facts.progress.problem is not None:
             condition = ", provided that it can still be read"
         if facts.progress is not None and facts.progress.lacking:
             condition += ", apart from some bodies"
         loss = loss or f"{_describe_lag(facts.lags[best], now)} with a restore from {best}{condition}"
-        step, clauses = None, [f"{_OPENING}{loss}"]
+        step, risk, clauses = None, None, [f"{_OPENING}{loss}"]
     if setup.followed_place is not None and setup.followed_place not in facts.lags:
         step = f"run {format_command('backup')}, because the server copies only to a place that has a backup"
-        clauses += [f"{setup.followed_place} has no backup yet"] * (best is not None)
+        if best is not None:
+            clauses.append(f"{setup.followed_place} has no backup yet")
     troubles = list(_list_troubles(facts, format_command))
     clauses += [text for text, _ in troubles]
     if facts.last is not None and now - facts.last.moment <= BACKUP_AGE_MAX:
         clauses.append(f"the last backup is of {_format_moment(facts.last.moment)}")
-    return LossEstimate("; ".join(clauses), bool(troubles), troubles[0][1] if troubles else step)
+    return LossEstimate("; ".join(clauses), bool(troubles), troubles[0][1] if troubles else step, risk)
 
 
 async def update_backup_lag(store: "MailStore", setup: BackupSetup, seconds: Callable[[], float] = time.time) -> None:
@@ -201,6 +204,7 @@ def _list_troubles(facts: _BackupFacts, format_command: Callable[[str], str]) ->
 
 
 def _find_remedy(place: str, problem: str) -> str:
+    """The database keeps only the text of a problem, which quotes the operating system's text for the error."""
     if place.startswith("/") and os.strerror(errno.EROFS) in problem:
         setting = make_write_setting(Path(place))
         return f"run `systemctl edit sora`, add `{setting}` under `[Service]`, and run `systemctl restart sora`"

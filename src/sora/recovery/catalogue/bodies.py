@@ -46,9 +46,9 @@ async def read_bodies(
     Raises temporary errors.
     """
 
-    async def read_body(key: str) -> bytes | str:
+    async def read_body(key: str) -> bytes | str | None:
         try:
-            raw = await work.read_object(key)
+            return await work.read_object(key)
         except ObjectStoreUnavailable as error:
             if not concerns_one_object(error):
                 raise
@@ -58,16 +58,18 @@ async def read_bodies(
             if error.temporary:
                 raise
             return str(error)
-        return _MISSING if raw is None else raw
 
     bodies = await aio.gather([aio.start(read_body(message.entry.key)) for message in messages])
     examined = iter(await work.site.describe([raw for raw in bodies if isinstance(raw, bytes)]) if bodies else [])
     results: list[tuple[PlannedMessage, DescribedBody | str]] = []
     for message, raw in zip(messages, bodies, strict=True):
+        if raw is None:
+            results.append((message, _MISSING))
+            continue
         result = raw if isinstance(raw, str) else next(examined)
         if isinstance(result, DescribedBody) and result.hash != find_hash(message.entry.key):
             result = "its octets are damaged: they do not have the hash that they are named by"
-        if isinstance(result, str) and result != _MISSING:
+        if isinstance(result, str):
             work.unreadable_bodies.add(message.entry.key)
             result = result if message.entry.key in result else f"{result} (object {message.entry.key})"
         results.append((message, result))
@@ -147,8 +149,10 @@ class StrayBodyRestorer:
         accounts = self._work.accounts
         owners = [accounts[owner] for owner in stray.owners if owner in accounts]
         if not stray.owners or len(owners) < len(stray.owners):
-            owners.append(self._owner)
-            self.unclaimed += [stray.key] * (self._owner is None)
+            if self._owner is None:
+                self.unclaimed.append(stray.key)
+            else:
+                owners.append(self._owner)
         return list({owner.id: owner for owner in owners if owner is not None}.values())
 
     async def _find_folder(self, owner: AccountRow) -> MailboxId:

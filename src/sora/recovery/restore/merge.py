@@ -6,7 +6,6 @@ what it cannot place. An address never passes from one account to another here: 
 
 from collections.abc import AsyncIterator
 from contextlib import suppress
-from typing import Final
 
 import attrs
 
@@ -26,8 +25,6 @@ from sora.storage.interfaces.mail_store import BodyReader
 from sora.storage.postgres.cells.own_cell import OwnCell
 from sora.storage.postgres.maintenance.journal import KnownUids
 from sora.storage.postgres.store import PostgresStore
-
-_NEW: Final = "it is new here"
 
 
 @attrs.frozen(kw_only=True)
@@ -203,7 +200,7 @@ class StateMerge:
             if live is not None and (live.is_purged or not await self._may_have_later_mail(former, past)):
                 return None
             restore = self._make_restore(site)
-            account = await self._complete_account(restore, former, live, result, remarks)
+            account = await self._complete_account(restore, former, live, result)
             if live is not None:
                 past = attrs.evolve(past, deletion_times=await site.store.journal.read_deletion_times(live.id))
             if self._options.dry_run or account is None:
@@ -235,7 +232,6 @@ class StateMerge:
         former: AccountRow,
         live: AccountRow | None,
         result: AccountRestoreResult,
-        remarks: list[str],
     ) -> AccountRow | None:
         """Return the live account, which is created if it is missing; None in a dry run."""
         if self._options.dry_run:
@@ -252,7 +248,6 @@ class StateMerge:
                 )
         result.account = live.address
         if await restore.finish_account(former, live, result):
-            remarks.append(_NEW)
             # A repetition would find these again: aliases that others have, and given-up ones.
             self._total.notices += [f"{live.address}: {problem}" for problem in result.problems]
             result.problems.clear()
@@ -270,7 +265,9 @@ class StateMerge:
             total.accounts += 1
             total.messages += result.messages
             total.problems += [f"{result.account}: {problem}" for problem in result.problems]
-            total.notices += [f"{result.account}: {remark}" for remark in remarks if remark != _NEW]
+            total.notices += [f"{result.account}: {remark}" for remark in remarks]
+            if result.created:
+                remarks = ["it is new here", *remarks]
             report = AccountReport(result.account, "the object store", messages=result.messages, known=result.present)
             self._site.on_report(attrs.evolve(report, problems=result.problems, remarks=remarks))
 

@@ -16,6 +16,7 @@ from sora.servers.admin_api.caller import AdministrationCaller, ConfiguredServer
 from sora.servers.http.operation import NoParameters, OperationList, path
 from sora.servers.http.problem import RequestProblem
 from sora.servers.http.value_kinds import choice, text
+from sora.storage.interfaces.backups import BackupRisk
 from sora.storage.interfaces.outbox import RELAY_DESTINATION
 from sora.storage.interfaces.schema import SchemaStatus
 
@@ -68,6 +69,8 @@ class Health:
     healthy: bool
     detail: str
     status: Status
+    risk: BackupRisk | None = None
+    """Only for `backups`: why no backup would outlast the host."""
 
 
 @attrs.frozen
@@ -152,13 +155,13 @@ async def _check_journal(caller: AdministrationCaller) -> tuple[Status, str]:
     return Status.DEGRADED if lag > LAG_MAX else Status.HEALTHY, f"it is {lag:,.0f} s behind"
 
 
-async def _check_backups(caller: AdministrationCaller) -> tuple[Status, str]:
+async def _check_backups(caller: AdministrationCaller) -> tuple[Status, str, BackupRisk | None]:
     from sora.recovery.backup.loss_estimate import estimate_loss
 
     estimate = await estimate_loss(caller.services.store, caller.services.backup_setup, caller.current_time)
     if estimate.needs_attention:
-        return Status.DEGRADED, f"{estimate.sentence}; next: {estimate.next_step}"
-    return Status.HEALTHY, estimate.sentence
+        return Status.DEGRADED, f"{estimate.sentence}; next: {estimate.next_step}", estimate.risk
+    return Status.HEALTHY, estimate.sentence, estimate.risk
 
 
 async def _check_disk(caller: AdministrationCaller) -> tuple[Status, str]:
@@ -209,7 +212,8 @@ async def _check_cells(caller: AdministrationCaller) -> tuple[Status, str]:
     return Status.HEALTHY, f"the cell directory answers; running moves: {len(moves)}"
 
 
-_CHECKS: dict[Component, Callable[[AdministrationCaller], Awaitable[tuple[Status, str]]]] = {
+_Finding = tuple[Status, str] | tuple[Status, str, BackupRisk | None]
+_CHECKS: dict[Component, Callable[[AdministrationCaller], Awaitable[_Finding]]] = {
     Component.DATABASE: _check_database,
     Component.OBJECTS: _check_objects,
     Component.UPLOADS: _check_uploads,
@@ -230,10 +234,10 @@ async def _check_component(caller: AdministrationCaller, component: Component) -
 
     try:
         check = aio.start(_CHECKS[component](caller))
-        status, detail = await aio.timeout(check, CHECK_TIMEOUT, caller.services.clock, _make_timeout_error)
+        status, detail, *risk = await aio.timeout(check, CHECK_TIMEOUT, caller.services.clock, _make_timeout_error)
     except SoraError as error:
         return Health(component.value, False, str(error), Status.UNREACHABLE)
-    return Health(component.value, True, detail, status)
+    return Health(component.value, True, detail, status, *risk)
 
 
 def _make_timeout_error() -> Exception:

@@ -1,12 +1,21 @@
 """The storage interface for the record of backups, which monitoring reads."""
 
 from datetime import datetime
+from enum import Enum
 from typing import TYPE_CHECKING, Protocol
 
 from sora.core.value import value
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
+
+
+class BackupRisk(Enum):
+    """Why no backup would outlast the host."""
+
+    NO_BACKUP = "no-backup"
+    LOCAL_BACKUP = "local-backup"
+    """All backups are on the host itself."""
 
 
 @value

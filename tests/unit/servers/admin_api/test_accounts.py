@@ -201,6 +201,10 @@ class AccountsApiTests(ApiTestCase):
         told = {part["name"]: part["status"] for part in self.call_ok("GET", "/health/overview")["parts"]}
         self.assertEqual({name for name, status in told.items() if status == "degraded"}, {"backups"})
 
+    def test_health_overview_has_a_code_for_the_lack_of_backups(self) -> None:
+        parts = self.call_ok("GET", "/health/overview")["parts"]
+        self.assertEqual({part["name"]: part["risk"] for part in parts if part["risk"]}, {"backups": "no-backup"})
+
     def test_health_overview_shows_why_a_host_has_no_certificate_yet(self) -> None:
         self.store.certificates.replace_certificate(CertificateRow(name="mx.example.org", trouble="no route"))
         [part] = [part for part in self.call_ok("GET", "/health/overview")["parts"] if part["status"] != "healthy"]
