@@ -62,6 +62,8 @@ class BackupRestoreResult:
     """Those parts of `not_restored` that do not follow from the restored moment."""
     has_merged: bool = False
     """Whether a later state was searched for further mail and accounts."""
+    missing_count: int = 0
+    """The number of those `losses` whose objects are missing."""
     point: datetime | None = None
     """The moment of the journal's point, if that was loaded in place of the backup."""
     unavailable: list[str] = attrs.Factory(list)

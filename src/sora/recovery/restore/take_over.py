@@ -117,6 +117,10 @@ class TakeOver:
         self._listing: JournalListing
         self._is_new = False
         self.total = RebuildTotals(not_restored=[])
+        self.has_merged = False
+        """Whether a later state was searched for further mail and accounts."""
+        self.surprises: list[str] = []
+        """What is not restored, although a merge usually brings it."""
         self.bodies: PackStore = site.objects
         """Has the bodies of the later mail."""
 
@@ -147,6 +151,7 @@ class TakeOver:
             has_merged_catalogue |= state.source == CATALOGUE
         if is_real:
             await self.begin_timeline(is_waiting=is_waiting, moment=loaded_moment, ends_catalogue=has_merged_catalogue)
+        self.total.not_restored = [*(LATER_CHANGES if self.has_merged else ()), *self.surprises]
         return self.total
 
     async def begin_timeline(self, *, is_waiting: bool, moment: float | None, ends_catalogue: bool) -> None:
@@ -227,7 +232,7 @@ class TakeOver:
                     await self._review_state(merge, state, further, is_declined=is_declined)
                     is_done = wants_mail and await merge.merge_mail()
                     merged = merge.merged_uids
-                    self.total.not_restored = list(LATER_CHANGES)
+                    self.has_merged = True
         except (JournalIncomplete, NoTemporaryServer, SealingKeyMissing) as error:
             is_done = self._pass_over(state, error, is_declined=is_declined)
         if options.dry_run:
@@ -263,7 +268,7 @@ class TakeOver:
                 f" {GIVING_UP_ADVICE}"
             ) from None
         if not state.is_reviewed:
-            self.total.not_restored.append(_NO_ADDRESSES)
+            self.surprises = [_NO_ADDRESSES]
         if gives_up or is_declined:
             self.total.notices.append(f"later mail cannot be read: {error}")
         else:

@@ -43,7 +43,7 @@ from sora.recovery.restore.saved_states import (
     load_state,
 )
 from sora.recovery.restore.state_choice import LATEST, ChosenBackup, StateChoice, load_chosen_state
-from sora.recovery.restore.take_over import LATER_CHANGES, LaterMail, TakeOver, open_writer, require_no_writer
+from sora.recovery.restore.take_over import LaterMail, TakeOver, open_writer, require_no_writer
 from sora.recovery.states import Activity, find_state, is_allowed, list_rehearsal_complaints
 from sora.recovery.storage_check import FIRST_OBJECTS
 from sora.storage.interfaces.account_parts import SECRETS
@@ -197,7 +197,7 @@ class DatabaseRestore:
             objects=result.contents.bodies,
             accounts=result.contents.accounts,
             messages=result.contents.messages,
-            lost=sum(loss.startswith(MISSING) for loss in result.losses),
+            lost=result.missing_count,
             problems=result.losses,
             notices=[*result.warnings, *advice],
             not_restored=result.not_restored,
@@ -338,6 +338,8 @@ class DatabaseRestore:
             [*chosen.warnings, *(one for one in chosen.skipped if is_of_place and one not in losses)] if chosen else []
         )
         later_changes, not_restored = f"changes after {format_moment(source.moment.timestamp())} UTC", []
+        surprises: list[str] = []
+        has_merged = False
         async with host.open_store(self._settings) as store:
             # Their prepared statements and their caches are those of the replaced tables.
             await self._ask(database.disconnect_servers)
@@ -346,7 +348,8 @@ class DatabaseRestore:
                 losses += source.list_losses()
                 warnings += [f"{damage}; an older base has replaced it" for damage in source.damages if not losses]
                 warnings += [] if source.has_secrets else [_NO_SECRETS]
-                not_restored = [later_changes, *([] if source.has_secrets else SECRETS)]
+                surprises += [] if source.has_secrets else SECRETS
+                not_restored = [later_changes, *surprises]
             total = RebuildTotals(not_restored=[])
             if self._wishes.is_rehearsal:
                 await self._ask(database.end_rehearsed_restore)
@@ -357,6 +360,7 @@ class DatabaseRestore:
                 run = TakeOver(host, site, options or RebuildOptions(folder="Recovered"), later_mail)
                 run.bodies = host.read_bodies_in(self._offer_all_objects())
                 total = await run.run(await store.journal.read_record(), is_waiting=True)
+                has_merged, surprises = run.has_merged, [*surprises, *run.surprises]
             is_unread = unread_count or any(damage.kind == UNAVAILABLE for damage in damages)
             is_verifying = bool(is_unread and options is None and not self._wishes.is_rehearsal)
             await store.journal.record_unverified(FIRST_OBJECTS if is_verifying else None)
@@ -370,10 +374,11 @@ class DatabaseRestore:
             warnings.append("some later mail is still missing: correct the above, and run `sora-admin import-s3`")
         not_restored = [*not_restored, *total.not_restored] or [later_changes]
         if is_left and later_mail is not LaterMail.EXPECTED:
-            fate = "`sora-admin import-s3`" + " after `cells sync`" * bool(source.cell) + " brings it in"
+            fate = f"`sora-admin import-s3`{' after `cells sync`' if source.cell else ''} brings it in"
             if later_mail is LaterMail.DECLINED:
                 fate = f"its objects stay until `sora-admin check --repair --discard-orphans`; {fate}"
-            not_restored.append(f"the mail that arrived since ({fate})")
+            surprises.append(f"the mail that arrived since ({fate})")
+            not_restored.append(surprises[-1])
         is_point = isinstance(source, JournalState)
         since = (
             await self._ask(database.count_saved_since, chosen.source.moment) if is_point and chosen else total.messages
@@ -383,8 +388,9 @@ class DatabaseRestore:
             list(dict.fromkeys(warnings)),
             since,
             not_restored,
-            surprises=[part for part in not_restored if part not in (later_changes, *LATER_CHANGES)],
-            has_merged=set(LATER_CHANGES) <= set(not_restored),
+            surprises=surprises,
+            has_merged=has_merged,
+            missing_count=sum(damage.kind == MISSING for damage in damages),
             point=source.moment if is_point else None,
             unavailable=unavailable,
             contents=await self._ask(database.count_contents),
