@@ -60,7 +60,8 @@ def describe_command() -> dict[str, Any] | None:
         for name, value in sorted(parameters.items())
         if name in _RECORDED_PARAMETERS and value
     ]
-    shown_words += ["password"] * any(parameters.get(name) for name in _PASSWORD_PARAMETERS)
+    if any(parameters.get(name) for name in _PASSWORD_PARAMETERS):
+        shown_words.append("password")
     return {
         "action": " ".join(words),
         "who": find_caller(),

@@ -262,11 +262,13 @@ def loosen_criteria(criteria: SearchCriteria) -> SearchCriteria:
         elif step.fuzzy:
             words = step.needle.replace(" \u0301", "'").split() or [""]
             steps.extend(_match_as_read(step, word) for word in words)
-            steps.extend([AndOperator(len(words))] * (len(words) > 1))
+            if len(words) > 1:
+                steps.append(AndOperator(len(words)))
         else:
             forms = list_stored_forms(step.needle)
             steps.extend(attrs.evolve(step, needle=form) for form in forms)
-            steps.extend([OrOperator(len(forms))] * (len(forms) > 1))
+            if len(forms) > 1:
+                steps.append(OrOperator(len(forms)))
     return SearchCriteria(tuple(steps))
 
 

@@ -212,7 +212,8 @@ class LdapConnection:
         page = SimplePagedResultsControl(criticality=False, size=settings.page_size, cookie=b"")
         results = []
         while True:
-            request = handle.search_ext(base, ldap.SCOPE_SUBTREE, filter, attributes, serverctrls=[page] * is_paged)
+            controls = [page] if is_paged else []
+            request = handle.search_ext(base, ldap.SCOPE_SUBTREE, filter, attributes, serverctrls=controls)
             _, found, _, controls = handle.result3(request, timeout=self._timeout)
             # References to other servers have no name.
             results += [(dn, values) for dn, values in found if dn is not None]

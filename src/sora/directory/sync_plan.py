@@ -167,9 +167,11 @@ def _plan_account(
     is_active = link.status is AccountStatus.ACTIVE
     plan.active_count += is_active
     if person is not None and not person.is_enabled:
-        plan.disabled += [link] * is_active
+        if is_active:
+            plan.disabled.append(link)
     elif person is None or is_absent(link, person):
-        plan.absent += [link] * is_active
+        if is_active:
+            plan.absent.append(link)
     else:
         person = drop_contested(person, link, claims)
         wanted = make_applied_values(link, person)

@@ -57,7 +57,10 @@ class AccountCommand:
             from sora.recovery.restore.account_source import open_account_restore
 
             choice, failure = await backups.choose_if_any(is_needed=request.at is None)
-            print_warnings(choice.warnings if choice else [f"only the journal is used: {failure}"] * bool(failure))
+            if choice:
+                print_warnings(choice.warnings)
+            elif failure:
+                print_warnings([f"only the journal is used: {failure}"])
             storage = await open_for_administration(backups.configuration, backups.reactor)
             backups.closers.append(storage.close)
             await record_command(storage.store)
@@ -136,10 +139,10 @@ class AccountCommand:
 def _format_outcome(outcome: "MailboxOutcome") -> str:
     parts = []
     if outcome.flags_changed:
-        place = f" in {outcome.into}" * (outcome.into != outcome.mailbox)
+        place = f" in {outcome.into}" if outcome.into != outcome.mailbox else ""
         parts.append(f"{format_count(outcome.flags_changed, 'message')}{place} would get the former flags")
     if outcome.messages or outcome.made:
-        place = f" to {outcome.into}" * (outcome.into != outcome.mailbox)
+        place = f" to {outcome.into}" if outcome.into != outcome.mailbox else ""
         made = "the mailbox would be created, and " * outcome.made
         parts.append(f"{made}{format_count(outcome.messages, 'message')} would be added{place}")
     parts += [

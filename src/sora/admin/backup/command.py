@@ -202,4 +202,4 @@ async def _check_for_old_copy(storage: "OpenStorage", *, had_backups: bool) -> l
     if had_backups and find_state(record) is DatabaseState.WAITING:
         raise BackupFailed(f"this database may be backed up only to a new place, with --to: {explain_state(record)}")
     is_doubtful = find_state(record) is DatabaseState.WAITING or (record.has_begun and not record.is_checked)
-    return ["the database may be an old copy: see `sora-admin doctor journal`"] * is_doubtful
+    return ["the database may be an old copy: see `sora-admin doctor journal`"] if is_doubtful else []

@@ -48,7 +48,7 @@ def _describe_options(forward: ReviewedForward) -> str:
 
 def _describe_target(forward: ReviewedForward, target: str) -> str:
     reason = "deleted or empty" if target.startswith("$") else "deleted"
-    return target + f" ({reason}, gets no mail)" * (target in forward.missing)
+    return f"{target} ({reason}, gets no mail)" if target in forward.missing else target
 
 
 async def read_all_forwards(api: OperationCaller, domain: str | None = None) -> list[ReviewedForward]:

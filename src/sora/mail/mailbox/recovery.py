@@ -162,7 +162,7 @@ class MailRecovery:
         hint = f" ({existing} is not deleted)" if existing and matcher.is_in_trash(existing) else ""
         # Only the last name is recorded, and that may be unlike the one that the user remembers.
         latest = ", ".join(former.name for former in deleted[:SUGGESTED_NAMES])
-        hint = hint or suggest_names(wanted, names) or f" (deleted last: {latest})" * bool(latest)
+        hint = hint or suggest_names(wanted, names) or (f" (deleted last: {latest})" if latest else "")
         raise NoSuchMailbox(f"no deleted mailbox of this name can be restored: {wanted}{hint}")
 
     async def restore_tree(self, account: AccountId, tree: DeletedTree) -> list[RestoredPart]:

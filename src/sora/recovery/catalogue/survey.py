@@ -141,7 +141,7 @@ class ObjectSurvey:
         for lack in self._listing.describe_absent_records():
             self._report_absence(None, lack)
         for owner, address, count, key in await self._run_in_thread(self._plan.summarize_absent_parts):
-            lack = f"{address}: the catalogue lacks {key}" + f" and {count - 1:,} more parts" * (count > 1)
+            lack = f"{address}: the catalogue lacks {key}" + (f" and {count - 1:,} more parts" if count > 1 else "")
             # Contacts sort after messages, and the account's report names those that are given up.
             if "/contacts/" not in key or not self._work.options.accepts_missing_parts:
                 self._report_absence(owner, lack)

@@ -305,7 +305,9 @@ class MailRestore:
 
         With a `pairing`, it reads of other mailboxes only what they got later, and nothing of Trash.
         """
-        places: dict[MessageFingerprint, list[str]] = {mark: [] for one in mailboxes for mark in one.messages.values()}
+        places: dict[MessageFingerprint, list[str]] = {
+            fingerprint: [] for one in mailboxes for fingerprint in one.messages.values()
+        }
         targets, known = {one.pair.into for one in mailboxes}, {} if pairing is None else pairing.find_known_uids()
         read_up_to: dict[MailboxId, int] = {}
         # A message can move from a mailbox that is not read yet into one that is.

@@ -109,6 +109,6 @@ async def scan_messages(store: MailStore, mailbox: MailboxRow, *, after: int = 0
             return
         flags = dict(zip(page.uids, page.flags, strict=True))
         for row in await store.messages.fetch(mailbox.id, page.uids, LOCATION | FetchWant.SAVE_DATE):
-            mark = (row.ref.hash, int(row.internal_date.timestamp())) if row.ref and row.internal_date else None
-            yield ScannedMessage(row, mark, flags[row.uid], page.keywords.get(row.uid, ()))
+            fingerprint = (row.ref.hash, int(row.internal_date.timestamp())) if row.ref and row.internal_date else None
+            yield ScannedMessage(row, fingerprint, flags[row.uid], page.keywords.get(row.uid, ()))
         after = page.uids[-1] if len(page.uids) == PAGE else mailbox.uid_next

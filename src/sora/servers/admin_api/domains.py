@@ -112,5 +112,6 @@ async def _remove_shared_data(store: "MailStore", domain: str) -> list[str]:
         await store.accounts.set_status(owner.id, AccountStatus.DELETED)
         await store.accounts.purge(owner.id)
         await store.accounts.release_addresses([owner.address])
-        removed += ["the shared mailboxes"] * bool(owner.mailboxes)
+        if owner.mailboxes:
+            removed.append("the shared mailboxes")
     return removed
