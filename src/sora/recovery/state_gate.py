@@ -1,4 +1,9 @@
-"""Lets mail, sign-ins and changes of accounts wait while the state of the database does not allow them."""
+"""Lets mail, sign-ins and changes of accounts wait while the state of the database does not allow them.
+
+The principle: an old copy of the database may give an address to its former holder. So no answer about an address
+counts unless the database was checked after its newest connection was opened. In doubt, clients get a temporary
+error, never a refusal. `states.py` has the table of what each state allows.
+"""
 
 import math
 from abc import ABC, abstractmethod

@@ -198,12 +198,16 @@ class ListDelivery:
         outside = [] if obstacle else found.outside
         obstacle = obstacle or found.obstacle
         is_taken_here = self._is_taken_here(found)
-        # The failure of a message without a sender is reported to nobody.
+
+        # The failure of a message without a sender is reported to nobody, so its only copy must not leave.
         is_unreported = bool(outside) and not (self._delivery.envelope.sender or is_taken_here)
         keeps_copy = forward.forward.keep_copy or obstacle is not None or is_unreported
+
+        # Nobody reads the mailbox of a list, unless the list is set to keep copies.
         is_read_here = forward.forward.keep_copy or (keeps_copy and not forward.forward.is_list)
         is_only_copy = not (is_taken_here or outside or is_read_here)
         await self._queue_copies(forward, found, outside, is_only_copy=is_only_copy)
+
         found.is_served = bool(is_taken_here or outside or found.elsewhere)
         if found.is_served and obstacle is None:
             copies = decision.copies if keeps_copy else ()

@@ -1,4 +1,8 @@
-"""Finds and removes the catalogues in an object store. Functions raise `ObjectStoreUnavailable`."""
+"""Finds and removes the catalogues in an object store. Functions raise `ObjectStoreUnavailable`.
+
+The principle: a part of a catalogue must never pass for a whole one. So all catalogues that go are first retired, after
+which nothing reads them, and only then are their objects deleted.
+"""
 
 import re
 from collections.abc import AsyncIterator, Iterable

@@ -152,12 +152,12 @@ class JournalFence:
 
         journal = self.store.journal
         name = await journal.read_database_name()
-        mark = await read_mark(self.objects, name)
-        # A node of the earlier release raises the mark in the database first.
+        catalogue_mark = await read_mark(self.objects, name)
+        # A node of the earlier release raises the catalogue mark in the database first.
         state = await journal.read_catalogue_state()
-        if state.get("needs_review") or (mark or 0.0) > state.get("mark", 0.0):
+        if state.get("needs_review") or (catalogue_mark or 0.0) > state.get("mark", 0.0):
             return _OLD_COPY
-        if mark is None and state.get("mark"):
+        if catalogue_mark is None and state.get("mark"):
             raise JournalMissing
         if await self.store.accounts.list_accounts(limit=1):
             return None

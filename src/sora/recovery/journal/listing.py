@@ -1,4 +1,8 @@
-"""Finds, from the keys in the object store alone, which objects restore which point, and which ones have expired."""
+"""Finds, from the keys in the object store alone, which objects restore which point, and which ones have expired.
+
+The principle: a point needs a base and every segment after it. So expiry deletes only what lies before a base, and
+deletes bases first. The objects of kept points stay, and so does the newest segment, which the fence reads.
+"""
 
 from collections.abc import Callable, Collection, Iterator
 from typing import TypeVar

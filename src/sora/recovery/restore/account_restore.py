@@ -1,4 +1,17 @@
-"""Restores single accounts from another state of the database into the live one, and changes no other account."""
+"""Restores single accounts from another state of the database into the live one, and changes no other account.
+
+The principle: an account is known by its permanent id, never by its address, which may be another person's by now. A
+created account has an "Unfinished restore" mailbox until it is complete, so an interrupted restore can be repeated.
+
+| the live account is                         | a restore of the whole account                          |
+|---------------------------------------------|---------------------------------------------------------|
+| missing, and its address is free            | creates it with its settings, and at last its passwords |
+| missing, and its address is taken           | is refused; `--into` can name the receiver              |
+| present                                     | adds missing mail, contacts, and scripts as inactive    |
+| present, and no longer has the address      | is refused; `--into` can name the receiver              |
+| deleted, and has freed its address          | brings it back, and adds what it lacks                  |
+| deleted, and still has its address          | is refused, because `accounts restore` brings it back   |
+"""
 
 import hashlib
 from collections.abc import Awaitable, Callable, Sequence
@@ -95,6 +108,8 @@ class AccountRestore(MailRestore):
         except NoSuchAccount:
             raise BackupFailed(f"the saved state has no account {address}") from None
         result = AccountRestoreResult(former.address, dry_run=wishes.dry_run)
+
+        # Step 1: find the account that gets the mail. Only a dry run can end without one.
         account: AccountRow | None
         if into is not None:
             account = await read_receiving_account(self._target, into)
@@ -108,6 +123,8 @@ class AccountRestore(MailRestore):
             result.created, result.not_restored = True, list_lost_parts(by_rebuild=False)
         elif account.status is not AccountStatus.DELETED:
             result.account = account.address
+
+        # Step 2: give it what it lacks.
         if wishes.flags_only:
             pairing = await pair_mailboxes(self._source, former, self._target, account)
             await restore_flags(self._source, self._target, pairing, wishes.mailboxes, result)
@@ -162,6 +179,7 @@ class AccountRestore(MailRestore):
     async def create_account(self, former: AccountRow, address: str) -> AccountRow:
         """Create an account with a mailbox that marks it as unfinished. Raises `AccountExists`."""
         marker = _make_marker(former)
+        # An address in parentheses is that of an internal account, such as the owner of a domain's shared mailboxes.
         await self._target.accounts.create(
             address,
             None,
