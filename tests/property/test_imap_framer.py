@@ -50,7 +50,7 @@ def answer_waits(framer: ImapFramer, events: list[Event], seen: list[Event]) -> 
             return
         last = seen[-1]
         if isinstance(last, LiteralOffered):
-            events = framer.refuse_literal() if last.size % 5 == 4 else framer.accept_literal()
+            events = framer.accept_literal()
         elif last == ImapRawLine(b"+") or (
             isinstance(last, ImapCommandLine) and last.name in (b"IDLE", b"AUTHENTICATE")
         ):

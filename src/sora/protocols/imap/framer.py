@@ -3,7 +3,7 @@
 1. Any chunking of the same bytes, with the same decisions by the caller, gives the same events.
 2. Where the meaning of the next octets depends on the server, the framer *waits*: at a synchronizing
    literal, and after each command of `WAITS_AFTER`. Octets that were sent ahead are kept, unparsed, until the caller
-   decides: `accept_literal` or `refuse_literal` after `LiteralOffered`; `expect_line` or `resume` after such a command.
+   decides: `accept_literal` after `LiteralOffered`; `expect_line` or `resume` after such a command.
    `resume` is for the command that the framer waits for, not for earlier ones that came in the same octets.
 3. A refused command is read to its end, non-synchronizing literals included, and gives one `ImapCommandRefused` or
    `ImapLineMalformed`, so that both sides stay in step. If it is too long: `ImapStreamLost`, and no event after it.
@@ -51,7 +51,7 @@ class ImapRawLine:
 class LiteralOffered:
     """The client waits for permission to send a literal of `size` octets.
 
-    Answer with `+ OK` and `accept_literal`, or with a tagged NO or BAD and `refuse_literal`.
+    Answer with `+ OK` and `accept_literal`. The framer itself refuses a literal that is over a limit.
     """
 
     tag: bytes
@@ -248,13 +248,6 @@ class ImapFramer:
         if self._wait is not _FramerState.LITERAL:
             raise RuntimeError("no literal was offered")
         self._start_literal(self._offered)
-        return self._continue_reading()
-
-    def refuse_literal(self) -> list[Event]:
-        """Drop the command with the offered literal, which the caller answers; return as `accept_literal`."""
-        if self._wait is not _FramerState.LITERAL:
-            raise RuntimeError("no literal was offered")
-        self._reset_command()
         return self._continue_reading()
 
     def expect_line(self) -> list[Event]:

@@ -112,12 +112,6 @@ class LiteralTests(unittest.SynchronousTestCase):
         self.assertEqual(framer.accept_literal(), [])
         self.assertEqual(framer.feed(b"joe x\r\n"), [ImapCommandLine(b"a", b"LOGIN", (b"", b"joe", b" x"))])
 
-    def test_imap_parser_reads_the_next_command_after_a_literal_is_refused(self) -> None:
-        framer = signed_in()
-        framer.feed(b"a APPEND x {3}\r\n")
-        self.assertEqual(framer.refuse_literal(), [])
-        self.assertEqual(framer.feed(b"z NOOP\r\n"), [NEXT])
-
     def test_imap_parser_accepts_a_literal_that_arrives_before_the_continuation_request(self) -> None:
         framer = signed_in()
         self.assertEqual(len(framer.feed(b"a SELECT {2}\r\nxy\r\nz NOOP\r\n")), 1)
@@ -308,5 +302,5 @@ class PausedFramerTests(unittest.SynchronousTestCase):
 
     def test_imap_parser_raises_an_error_if_told_to_accept_a_literal_that_was_not_announced(self) -> None:
         framer = ImapFramer()
-        for decision in (framer.accept_literal, framer.refuse_literal, framer.expect_line):
+        for decision in (framer.accept_literal, framer.expect_line):
             self.assertRaises(RuntimeError, decision)
