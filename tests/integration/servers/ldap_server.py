@@ -78,6 +78,8 @@ class Slapd:
                 atexit.register(process.kill)
             try:
                 self.admin: Any = ldap.initialize(self.url)
+                # A signal must not interrupt a request.
+                self.admin.set_option(ldap.OPT_RESTART, 1)
                 self.admin.timeout = 20
                 self.admin.simple_bind_s(ADMIN, SECRET)
                 break
