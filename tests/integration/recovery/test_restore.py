@@ -41,6 +41,7 @@ class LostDatabaseTests(InstallationCase):
         self.addCleanup(server().drop, self.name)
         result = await self.restore()
         self.assertEqual((result.losses, result.warnings, result.later_messages), ([], [], 1))
+        self.assertEqual((result.has_merged, result.surprises), (False, []))
         self.assert_mail("ann work filed")
         after = await self.store.mailboxes.open(self.ann, "Work", claim_recent=False)
         self.assertEqual((after.columns, after.mailbox.uid_validity), (before.columns, work.uid_validity))
@@ -137,6 +138,7 @@ class ReplacedDatabaseTests(InstallationCase):
             self.assert_mail("ann inbox later", "ann inbox old", "ann work filed", "bob inbox welcome")
             self.assertEqual([row.address for row in await self.store.accounts.list_accounts()], [ANN, BOB])
             self.assertEqual((result.later_messages, result.warnings, result.losses), (3, [], []))
+            self.assertEqual((result.has_merged, result.surprises), (True, []))
             self.assertEqual(await self.read_password(BOB), HASH)
             opened = await self.store.mailboxes.open(self.ann, "Work", claim_recent=False)
             self.assertEqual((opened.mailbox.uid_validity, list(opened.columns.uids)), (work.uid_validity, [uid]))
@@ -180,6 +182,7 @@ class ReplacedDatabaseTests(InstallationCase):
         await self.deliver("left out")
         result = await self.restore(replace=True, with_later_mail=False)
         self.assertIn("--discard-orphans", result.not_restored[-1])
+        self.assertEqual(result.surprises, result.not_restored[-1:])
         self.assert_mail("ann inbox old")
         await self.assert_state(DatabaseState.WRITER)
         await self.restore(replace=True)
@@ -449,6 +452,7 @@ class DamagedJournalTests(InstallationCase):
             await self.restore()
         result = await self.restore(with_later_mail=False)
         self.assertIn("later changes of addresses", str(result.not_restored))
+        self.assertIn("later changes of addresses", str(result.surprises))
         self.assert_mail("ann inbox old", "ann inbox first", "ann inbox second", "ann inbox third")
 
     @long_test
