@@ -16,6 +16,7 @@ from sora.storage.packing import PackingObjectStore
 from sora.storage.packs import PackMove, find_object_name, find_slot, is_pack_key, make_pack_key
 from tests.contract.base import StoreContract
 from tests.contract.mail import message, new_message
+from tests.findings import iterate_findings
 from tests.memory_objects import MemoryObjects
 
 LEASE = 300.0
@@ -79,7 +80,7 @@ class PacksContract(StoreContract):
         clock = Clock()
         clock.advance(9_000_000_000)
         check = StorageCheck(self.store.checks, self.objects, now=clock.seconds)
-        self.assertEqual([found async for found in check.list_findings()], [])
+        self.assertEqual([found async for found in iterate_findings(check)], [])
 
     async def pack(self, uploads: list[ClaimedUpload], packer: BodyPacker | None = None) -> int:
         """Upload the bodies in a pack."""
@@ -178,7 +179,7 @@ class PacksContract(StoreContract):
         )
         await self.objects.delete([old])
         check = StorageCheck(self.store.checks, self.objects, now=Clock().seconds)
-        found = [one async for one in check.list_findings()]
+        found = [one async for one in iterate_findings(check)]
         self.assertEqual([one.kind for one in found], ["object-missing"] * 6)
         self.assertEqual([await check.repair(one) for one in found], [True] * 6)
         self.assertEqual([await check.repair(one) for one in found], [True] * 6)

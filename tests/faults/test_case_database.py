@@ -14,6 +14,7 @@ from tests.faults.clients import NoAnswer
 from tests.faults.database_fault_case import RECOVERY_TIMEOUT, DatabaseFaultCase
 from tests.faults.faulty_proxy import Direction, FaultAction
 from tests.faults.standby import start_pair
+from tests.findings import iterate_findings
 from tests.integration.serving import in_thread, message
 
 
@@ -61,10 +62,10 @@ class DatabaseOutageTests(DatabaseFaultCase):
         self.assertEqual(len(left), 1, "it is not certain that nothing refers to it, so it stays")
         clock: Any = _FutureClock()
         check = StorageCheck(self.store.checks, sora.roles.storage.objects, now=clock.seconds)
-        self.assertEqual([finding.kind async for finding in check.list_findings()], ["object-orphan"])
+        self.assertEqual([finding.kind async for finding in iterate_findings(check)], ["object-orphan"])
         self.assertEqual(await self.deliver(large), 250)
         check = StorageCheck(self.store.checks, sora.roles.storage.objects, now=clock.seconds)
-        self.assertEqual([finding.where async for finding in check.list_findings()], [left[0][0]])
+        self.assertEqual([finding.where async for finding in iterate_findings(check)], [left[0][0]])
 
     # Covers D7 of docs/develop/test-cases.md.
     async def test_large_message_stays_readable_if_the_reply_to_its_database_commit_is_lost(self) -> None:
@@ -78,7 +79,7 @@ class DatabaseOutageTests(DatabaseFaultCase):
         clock: Any = _FutureClock()
         assert sora.roles.storage is not None
         check = StorageCheck(self.store.checks, sora.roles.storage.objects, now=clock.seconds)
-        self.assertEqual([finding async for finding in check.list_findings()], [])
+        self.assertEqual([finding async for finding in iterate_findings(check)], [])
 
     # Covers P10 of docs/develop/test-cases.md.
     async def test_stalled_sql_statement_does_not_block_other_sessions(self) -> None:

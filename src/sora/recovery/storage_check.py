@@ -80,17 +80,6 @@ class StorageCheck:
         self._packed: dict[str, str] | None = None
         """The keys of bodies in packs by scope and hash; None before they are listed."""
 
-    async def list_findings(self) -> AsyncIterator[CheckFinding]:
-        """Yield all findings: contradicting rows, missing or wrong objects, and objects without a body.
-
-        The caller may repair a finding before the check continues.
-        """
-        position: str | None = ""
-        while position is not None:
-            findings, position = await self.check_next_part(position)
-            for finding in findings:
-                yield finding
-
     async def check_next_part(self, position: str = "") -> tuple[list[CheckFinding], str | None]:
         """Check one part, beginning after `position`; return its findings and the next position, None at the end.
 

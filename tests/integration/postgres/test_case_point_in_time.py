@@ -20,6 +20,7 @@ from sora.storage.postgres.schema.migrate import migrate_database
 from sora.storage.postgres.store import PostgresStore
 from sora.storage.s3.client import S3ObjectStore
 from tests.contract.mail import message, new_message
+from tests.findings import iterate_findings
 from tests.integration.database import PORT, UNPRIVILEGED, Server
 from tests.integration.s3 import s3_server
 
@@ -87,7 +88,9 @@ class PointInTimeTests(unittest.TestCase):
         clock = Clock()
         clock.advance(reactor.seconds() + TWO_DAYS)  # type: ignore[attr-defined]
         check = StorageCheck(store.checks, objects, now=clock.seconds, contents=True)
-        return [(finding.kind, finding.where.rpartition("(")[2].rstrip(")")) async for finding in check.list_findings()]
+        return [
+            (finding.kind, finding.where.rpartition("(")[2].rstrip(")")) async for finding in iterate_findings(check)
+        ]
 
     # Covers D14 of docs/develop/test-cases.md.
     async def test_s3_versioning_can_bring_back_a_deleted_body_after_a_point_in_time_recovery(self) -> None:

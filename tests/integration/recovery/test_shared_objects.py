@@ -5,6 +5,7 @@ from twisted.internet import reactor
 from sora.recovery.storage_check import StorageCheck
 from sora.storage.packing import PackingObjectStore
 from tests.contract.mail import message
+from tests.findings import iterate_findings
 from tests.integration.recovery.installation import NOBODY
 from tests.integration.recovery.test_backup import BackupCase
 
@@ -35,9 +36,9 @@ class SharedObjectTests(BackupCase):
     async def test_repair_gives_a_body_a_copy_of_a_shared_object(self) -> None:
         await self.share_object()
         check = StorageCheck(self.store.checks, PackingObjectStore(self.objects), now=reactor.seconds, contents=True)
-        findings = [finding async for finding in check.list_findings()]
+        findings = [finding async for finding in iterate_findings(check)]
         self.assertEqual(
             [await check.repair(finding) for finding in findings if finding.kind == "object-shared"], [True]
         )
-        self.assertEqual([finding async for finding in check.list_findings()], [])
+        self.assertEqual([finding async for finding in iterate_findings(check)], [])
         self.assertEqual(self.sql("SELECT count(DISTINCT object_key), max(object_sharer) FROM bodies"), [(2, 0)])
