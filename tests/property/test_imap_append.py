@@ -1,6 +1,5 @@
 """Any arguments of APPEND and REPLACE give a command or a documented error, and any URL parses or gives None."""
 
-from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial import unittest
 
@@ -8,6 +7,7 @@ from sora.core.errors import LimitReached, MailboxNameInvalid
 from sora.protocols.imap import append_parse
 from sora.protocols.imap.framer import ImapCommandLine
 from sora.protocols.imap.tokens import ImapSyntaxError
+from tests.property.examples import check_property
 from tests.unit.protocols.imap.command_parser import parse
 
 WORDS = st.sampled_from(
@@ -42,8 +42,7 @@ PIECES = st.sampled_from(
 
 
 class AppendProperties(unittest.SynchronousTestCase):
-    @settings(max_examples=400, deadline=None)
-    @given(name=st.sampled_from((b"APPEND", b"REPLACE", b"UID REPLACE")), said=PARTS | MOSTLY, end=TEXTS)
+    @check_property(400, name=st.sampled_from((b"APPEND", b"REPLACE", b"UID REPLACE")), said=PARTS | MOSTLY, end=TEXTS)
     def test_imap_append_parser_raises_only_documented_errors_on_arbitrary_arguments(
         self, name: bytes, said: list[tuple[bytes, bytes]], end: bytes
     ) -> None:
@@ -58,8 +57,7 @@ class AppendProperties(unittest.SynchronousTestCase):
         self.assertEqual([literal for literal in literals if literal not in sent], [])
         self.assertTrue(all(message.parts for message in messages))
 
-    @settings(max_examples=400, deadline=None)
-    @given(text=st.binary(max_size=40) | st.lists(PIECES, max_size=10).map(b"".join))
+    @check_property(400, text=st.binary(max_size=40) | st.lists(PIECES, max_size=10).map(b"".join))
     def test_imap_url_parser_survives_arbitrary_text(self, text: bytes) -> None:
         place = append_parse.parse_message_url(text)
         if place is not None:

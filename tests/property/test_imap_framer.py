@@ -1,11 +1,11 @@
 """Any chunking of any bytes gives the same events (T4)."""
 
-from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial import unittest
 
 from sora.core import limits
 from sora.protocols.imap.framer import Event, ImapCommandLine, ImapFramer, ImapRawLine, ImapStreamLost, LiteralOffered
+from tests.property.examples import check_property
 
 PIECES = st.sampled_from(
     [
@@ -72,8 +72,7 @@ def frame(chunks: list[bytes]) -> list[Event]:
 
 
 class ChunkingTests(unittest.SynchronousTestCase):
-    @settings(deadline=None, max_examples=100)
-    @given(stream=STREAMS, cuts=st.lists(st.integers(min_value=1, max_value=9000), max_size=20))
+    @check_property(100, stream=STREAMS, cuts=st.lists(st.integers(min_value=1, max_value=9000), max_size=20))
     def test_imap_parser_gives_the_same_events_however_the_input_is_split(self, stream: bytes, cuts: list[int]) -> None:
         whole = frame([stream])
         chunks = []
@@ -84,13 +83,11 @@ class ChunkingTests(unittest.SynchronousTestCase):
         chunks.append(stream[position:])
         self.assertEqual(frame(chunks), whole)
 
-    @settings(deadline=None, max_examples=30)
-    @given(stream=STREAMS)
+    @check_property(30, stream=STREAMS)
     def test_imap_parser_gives_the_same_events_if_the_input_arrives_byte_by_byte(self, stream: bytes) -> None:
         self.assertEqual(frame([stream[n : n + 1] for n in range(len(stream))]), frame([stream]))
 
-    @settings(deadline=None, max_examples=100)
-    @given(stream=STREAMS)
+    @check_property(100, stream=STREAMS)
     def test_imap_parser_emits_no_event_after_an_unrecoverable_error(self, stream: bytes) -> None:
         events = frame([stream])
         self.assertNotIn(ImapStreamLost, [type(event) for event in events[:-1]])

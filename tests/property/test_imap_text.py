@@ -3,7 +3,6 @@
 import re
 import unicodedata
 
-from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial import unittest
 
@@ -14,6 +13,7 @@ from sora.protocols.imap import mailbox_name as names
 from sora.protocols.imap.listing import make_matcher
 from sora.protocols.imap.tokens import ArgumentCursor, ImapSyntaxError
 from sora.servers.imap import table
+from tests.property.examples import check_property
 from tests.unit.protocols.imap.command_parser import parse
 
 COMMANDS = st.sampled_from(
@@ -58,8 +58,7 @@ NAME = st.text(
 
 
 class ParsingTests(unittest.SynchronousTestCase):
-    @settings(deadline=None, max_examples=100)
-    @given(name=COMMANDS, parts=st.lists(PARTS, min_size=10, max_size=10))
+    @check_property(100, name=COMMANDS, parts=st.lists(PARTS, min_size=10, max_size=10))
     def test_imap_parser_raises_only_documented_errors_on_arbitrary_arguments(
         self, name: bytes, parts: list[tuple[bytes, ...]]
     ) -> None:
@@ -76,8 +75,7 @@ class ParsingTests(unittest.SynchronousTestCase):
 
 
 class RoundTripTests(unittest.SynchronousTestCase):
-    @settings(deadline=None, max_examples=100)
-    @given(name=NAME)
+    @check_property(100, name=NAME)
     def test_mailbox_names_survive_encoding_and_decoding(self, name: str) -> None:
         composed = unicodedata.normalize("NFC", name)
         wire = names.encode(composed)
@@ -87,8 +85,7 @@ class RoundTripTests(unittest.SynchronousTestCase):
         if not quoted.startswith(b"{"):
             self.assertEqual(ArgumentCursor((quoted,)).read_mailbox(), capitalize_inbox(composed))
 
-    @settings(deadline=None, max_examples=100)
-    @given(wire=st.binary(max_size=12) | st.text("&-,/AOQZe", max_size=10).map(str.encode))
+    @check_property(100, wire=st.binary(max_size=12) | st.text("&-,/AOQZe", max_size=10).map(str.encode))
     def test_any_valid_mailbox_name_survives_a_round_trip_through_modified_utf7(self, wire: bytes) -> None:
         try:
             name = names.decode(wire)
@@ -99,8 +96,7 @@ class RoundTripTests(unittest.SynchronousTestCase):
             self.assertLessEqual(len(names.encode(name)), len(wire))
 
     # Covers T7 of docs/develop/test-cases.md.
-    @settings(deadline=None, max_examples=100)
-    @given(data=st.binary(max_size=30) | st.text('\\"a (){%*\r\n', max_size=10).map(str.encode))
+    @check_property(100, data=st.binary(max_size=30) | st.text('\\"a (){%*\r\n', max_size=10).map(str.encode))
     def test_encoding_an_imap_string_is_reversible_for_any_octets(self, data: bytes) -> None:
         for written in (responses.encode_string(data), responses.encode_astring(data)):
             if written.startswith(b"{"):
@@ -112,8 +108,7 @@ class RoundTripTests(unittest.SynchronousTestCase):
                 cursor.skip_space()
 
     # Covers T7 of docs/develop/test-cases.md.
-    @settings(deadline=None, max_examples=100)
-    @given(text=st.text(max_size=40), keywords=st.lists(st.text(max_size=5), max_size=3))
+    @check_property(100, text=st.text(max_size=40), keywords=st.lists(st.text(max_size=5), max_size=3))
     def test_imap_response_stays_on_one_line_despite_arbitrary_mailbox_names_and_keywords(
         self, text: str, keywords: list[str]
     ) -> None:
@@ -145,8 +140,8 @@ def _spell(word: str) -> list[list[str]]:
 
 
 class ListPatternTests(unittest.SynchronousTestCase):
-    @settings(deadline=None, max_examples=100)
-    @given(
+    @check_property(
+        100,
         patterns=st.lists(st.text("ab/*%", max_size=8) | st.text("inboxINBOX*%/a", max_size=7), min_size=5, max_size=5),
         name=st.text("ab/", max_size=8) | st.sampled_from(["INBOX", "INBOX/a", "INBOXa", "inbox", "a/INBOX"]),
     )

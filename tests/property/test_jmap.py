@@ -5,7 +5,6 @@ import json
 from datetime import UTC, datetime
 from typing import Any
 
-from hypothesis import given, settings
 from hypothesis import strategies as some
 from twisted.trial import unittest
 
@@ -30,6 +29,7 @@ from sora.protocols.jmap.states import (
 )
 from sora.protocols.jmap.submission_envelope import check_recipients, read_envelope, read_sent_header
 from sora.servers.jmap.table import METHODS
+from tests.property.examples import check_property
 
 WORDS = """accountId ids filter sort operator conditions AND OR NOT inMailbox text from header before minSize hasKeyword
 property isAscending
@@ -64,14 +64,14 @@ POSITIONS = some.dictionaries(
 class JmapTests(unittest.SynchronousTestCase):
     """Clients may send anything."""
 
-    @given(some.binary(max_size=300) | JSON.map(lambda value: json.dumps(value).encode()))
+    @check_property(100, some.binary(max_size=300) | JSON.map(lambda value: json.dumps(value).encode()))
     def test_fuzzed_jmap_request_bodies_cause_only_standard_errors_such_as_notjson(self, body: bytes) -> None:
         try:
             parse_request(body, JmapLimits())
         except RequestError as error:
             self.assertIn(error.type, ("notJSON", "notRequest", "limit"))
 
-    @given(some.sampled_from(sorted(METHODS)), OBJECTS)
+    @check_property(100, some.sampled_from(sorted(METHODS)), OBJECTS)
     def test_fuzzed_jmap_method_arguments_cause_no_error_except_invalidarguments(
         self, name: str, arguments: dict[str, Any]
     ) -> None:
@@ -82,7 +82,7 @@ class JmapTests(unittest.SynchronousTestCase):
         except MethodError as error:
             self.assertEqual(error.type, "invalidArguments")
 
-    @given(JSON, JSON)
+    @check_property(100, JSON, JSON)
     def test_jmap_query_parser_raises_only_standard_method_errors_on_random_filters_and_sorts(
         self, filter: Any, sort: Any
     ) -> None:
@@ -98,7 +98,7 @@ class JmapTests(unittest.SynchronousTestCase):
             self.assertGreater(results, 0)
         self.assertEqual(results, 1)
 
-    @given(OBJECTS, OBJECTS)
+    @check_property(100, OBJECTS, OBJECTS)
     def test_random_jmap_patch_either_succeeds_or_gets_an_invalidpatch_error(
         self, value: dict[str, Any], patch: dict[str, Any]
     ) -> None:
@@ -112,7 +112,9 @@ class JmapTests(unittest.SynchronousTestCase):
                 self.assertEqual(json.dumps(patched.get(name)), json.dumps(value[name]))
         self.assertEqual(json.dumps(value), before)
 
-    @given(JSON, some.lists(NAMES | some.text(max_size=5), max_size=4).map(lambda words: "/" + "/".join(words)))
+    @check_property(
+        100, JSON, some.lists(NAMES | some.text(max_size=5), max_size=4).map(lambda words: "/" + "/".join(words))
+    )
     def test_random_jmap_result_reference_raises_no_error_except_invalidresultreference(
         self, value: Any, path: str
     ) -> None:
@@ -121,7 +123,7 @@ class JmapTests(unittest.SynchronousTestCase):
         except MethodError as error:
             self.assertEqual(error.type, "invalidResultReference")
 
-    @given(OBJECTS)
+    @check_property(100, OBJECTS)
     def test_fuzzed_jmap_result_references_cause_only_standard_method_errors(self, arguments: dict[str, Any]) -> None:
         resolver = ReferenceResolver([MethodCall("name", arguments, "c")], 10_000)
         resolver.add_response(MethodCall("name", {"ids": ["M1"]}, "ids"))
@@ -132,7 +134,7 @@ class JmapTests(unittest.SynchronousTestCase):
         else:
             self.assertFalse([name for name in resolved if name.startswith("#") and f"#{name}" not in arguments])
 
-    @given(some.lists(some.tuples(some.integers(1, 2**62), POSITIONS), max_size=3), POSITIONS)
+    @check_property(100, some.lists(some.tuples(some.integers(1, 2**62), POSITIONS), max_size=3), POSITIONS)
     def test_jmap_state_is_unchanged_after_encoding_and_decoding(self, ranges: Any, last: Any) -> None:
         known = [KnownRange(id, positions) for id, positions in sorted(dict(ranges).items())]
         known.append(KnownRange(ID_MAX, last))
@@ -140,18 +142,20 @@ class JmapTests(unittest.SynchronousTestCase):
         mailboxes = {id: KnownMailbox(one, one.modseq) for id, one in last.items()}
         self.assertEqual(read_mailbox_state(write_mailbox_state(mailboxes)), mailboxes)
 
-    @given(some.text(max_size=60) | some.text("sABCDEFGHIJabcdefghij0123456789_-", max_size=60).map("s".__add__))
+    @check_property(
+        100, some.text(max_size=60) | some.text("sABCDEFGHIJabcdefghij0123456789_-", max_size=60).map("s".__add__)
+    )
     def test_arbitrary_text_can_be_parsed_as_a_jmap_state_or_blob_id_without_an_exception(self, text: str) -> None:
         read_email_state(text)
         read_mailbox_state(text)
         read_blob_id(text)
 
-    @given(JSON)
+    @check_property(100, JSON)
     def test_random_jmap_keywords_are_either_lowercased_or_refused_with_a_value_error(self, value: Any) -> None:
         with contextlib.suppress(ValueError):
             self.assertLessEqual(read_keywords(value), {name.lower() for name in value})
 
-    @given(JSON, OBJECTS)
+    @check_property(100, JSON, OBJECTS)
     def test_fuzzed_envelopes_of_jmap_submissions_cause_only_errors_such_as_invalidrecipients(
         self, value: Any, parameters: dict[str, Any]
     ) -> None:
@@ -166,8 +170,7 @@ class JmapTests(unittest.SynchronousTestCase):
                     error.type, ("invalidProperties", "invalidRecipients", "noRecipients", "tooManyRecipients")
                 )
 
-    @settings(max_examples=200)
-    @given(some.lists(some.sampled_from(MAIL_LINES.split(b"\n")) | some.binary(max_size=10), max_size=25))
+    @check_property(200, some.lists(some.sampled_from(MAIL_LINES.split(b"\n")) | some.binary(max_size=10), max_size=25))
     def test_jmap_submission_always_removes_the_bcc_field_from_a_randomly_generated_header(
         self, lines: list[bytes]
     ) -> None:
@@ -179,8 +182,7 @@ class JmapTests(unittest.SynchronousTestCase):
         else:
             self.assertNotIn(b"hidden", found.octets)
 
-    @settings(max_examples=200)
-    @given(some.lists(some.sampled_from(MAIL_LINES.split(b"\n")) | some.binary(max_size=10), max_size=25))
+    @check_property(200, some.lists(some.sampled_from(MAIL_LINES.split(b"\n")) | some.binary(max_size=10), max_size=25))
     def test_jmap_email_parse_turns_arbitrary_bytes_into_a_valid_email_object(self, lines: list[bytes]) -> None:
         selection = select_properties(None, None, fetches_all=True)
         shown = show_parsed(b"\r\n".join(lines), selection, "G1-2")

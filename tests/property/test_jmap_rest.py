@@ -3,7 +3,7 @@
 import html
 from typing import Any
 
-from hypothesis import assume, example, given
+from hypothesis import assume, example
 from hypothesis import strategies as some
 from twisted.trial import unittest
 
@@ -12,6 +12,7 @@ from sora.mime.disposition import read_disposition_notification
 from sora.protocols.jmap.blob_data import read_new_blob, show_blob
 from sora.protocols.jmap.errors import SetError
 from sora.protocols.jmap.snippets import PREVIEW_SIZE_MAX, mark_preview, mark_subject
+from tests.property.examples import check_property
 from tests.property.test_jmap import JSON
 
 TEXTS = some.text(some.sampled_from("aAbB ß&<\u0301é\ufb01日\0\n") | some.characters(codec="utf-8"), max_size=60)
@@ -36,7 +37,7 @@ REPORT_LINES = (
 class SnippetBlobAndMdnTests(unittest.SynchronousTestCase):
     """Clients may send anything."""
 
-    @given(some.lists(TEXTS, min_size=1, max_size=3))
+    @check_property(100, some.lists(TEXTS, min_size=1, max_size=3))
     def test_search_snippet_of_a_subject_keeps_its_text_and_escapes_html(self, words: list[str]) -> None:
         subject = " ".join(words)
         sought = [fold_for_reader(word) for word in words]
@@ -46,7 +47,7 @@ class SnippetBlobAndMdnTests(unittest.SynchronousTestCase):
             self.assertNotIn("<", plain)
             self.assertEqual(html.unescape(plain), " ".join(subject.replace("\0", "").split()))
 
-    @given(TEXTS, TEXTS, TEXTS)
+    @check_property(100, TEXTS, TEXTS, TEXTS)
     @example("", "rock \N{ACUTE ACCENT}n roll", "")
     def test_jmap_search_snippet_highlights_the_search_word_and_fits_the_size_limit(
         self, before: str, word: str, after: str
@@ -58,7 +59,7 @@ class SnippetBlobAndMdnTests(unittest.SynchronousTestCase):
         self.assertEqual(preview.count("<mark>"), preview.count("</mark>"))
         self.assertLessEqual(len(preview.encode()), PREVIEW_SIZE_MAX)
 
-    @given(JSON | PARTS | some.lists(PARTS, max_size=3).map(lambda parts: {"data": parts}))
+    @check_property(100, JSON | PARTS | some.lists(PARTS, max_size=3).map(lambda parts: {"data": parts}))
     def test_jmap_blob_upload_parser_raises_only_invalidproperties_for_random_input(self, value: Any) -> None:
         assume(isinstance(value, dict))
         try:
@@ -66,7 +67,7 @@ class SnippetBlobAndMdnTests(unittest.SynchronousTestCase):
         except SetError as error:
             self.assertEqual(error.type, "invalidProperties")
 
-    @given(some.binary(max_size=20), some.integers(0, 25), some.none() | some.integers(0, 25))
+    @check_property(100, some.binary(max_size=20), some.integers(0, 25), some.none() | some.integers(0, 25))
     def test_jmap_returns_the_requested_byte_range_of_a_blob(
         self, data: bytes, offset: int, length: int | None
     ) -> None:
@@ -76,7 +77,7 @@ class SnippetBlobAndMdnTests(unittest.SynchronousTestCase):
             self.assertEqual(shown["data:asText"].encode(), wanted)
         self.assertEqual("isTruncated" in shown, offset + (length or 0) > len(data))
 
-    @given(some.lists(some.sampled_from(REPORT_LINES) | some.binary(max_size=10), max_size=20))
+    @check_property(100, some.lists(some.sampled_from(REPORT_LINES) | some.binary(max_size=10), max_size=20))
     def test_mdn_parser_raises_no_exception_on_random_input(self, lines: list[bytes]) -> None:
         found = read_disposition_notification(b"\r\n".join([*REPORT_START, *lines]))
         if found is not None:

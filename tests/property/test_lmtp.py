@@ -1,11 +1,12 @@
 """T4 for LMTP: any octets in any chunking give the same events and the same answers."""
 
-from hypothesis import example, given, settings
+from hypothesis import example
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.protocols.lmtp.core import DeliverMessage, LmtpCore, ResolveRecipient, SendReply
 from sora.protocols.lmtp.framer import Event
+from tests.property.examples import check_property
 
 _LINES = st.sampled_from(
     [
@@ -59,8 +60,7 @@ def run_core(chunks: list[bytes]) -> list[object]:
 
 
 class ChunkingTests(SynchronousTestCase):
-    @settings(deadline=None, max_examples=100)
-    @given(_STREAM, st.lists(st.integers(1, 40), max_size=30))
+    @check_property(100, _STREAM, st.lists(st.integers(1, 40), max_size=30))
     @example(_START + b"a\r\n.\r\nQUIT\r\n", [1] * 100)
     @example(_START + b".\r\nNOOP\r\n", [44, 1, 1, 1])
     @example(_START + b"\n.\r\n..\r\n\r.\r\n.\r\n", [1] * 100)
@@ -72,13 +72,11 @@ class ChunkingTests(SynchronousTestCase):
         chunks.append(stream[position:])
         self.assertEqual(run_core(chunks), run_core([stream]))
 
-    @settings(deadline=None, max_examples=100)
-    @given(_STREAM)
+    @check_property(100, _STREAM)
     def test_lmtp_replies_are_the_same_if_the_input_arrives_byte_by_byte(self, stream: bytes) -> None:
         self.assertEqual(run_core([stream[n : n + 1] for n in range(len(stream))]), run_core([stream]))
 
-    @settings(deadline=None, max_examples=100)
-    @given(st.lists(st.sampled_from([b"", b".", b"..", b".a", b"a", b"a.", b"\xff\x00"]), max_size=12))
+    @check_property(100, st.lists(st.sampled_from([b"", b".", b"..", b".a", b"a", b"a.", b"\xff\x00"]), max_size=12))
     def test_lmtp_removes_dot_stuffing_from_any_message(self, lines: list[bytes]) -> None:
         message = b"".join(line + b"\r\n" for line in lines)
         stuffed = b"".join((b"." if line.startswith(b".") else b"") + line + b"\r\n" for line in lines)

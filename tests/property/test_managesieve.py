@@ -1,10 +1,11 @@
 """T4 for ManageSieve: any chunking of any octets gives the same events, and the buffer stays within its limit."""
 
-from hypothesis import example, given, settings
+from hypothesis import example
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.protocols.managesieve.framer import Event, ManageSieveFramer
+from tests.property.examples import check_property
 
 _PIECES = st.sampled_from(
     [
@@ -38,8 +39,7 @@ def events(chunks: list[bytes]) -> list[Event]:
 
 
 class ChunkingTests(SynchronousTestCase):
-    @settings(deadline=None, max_examples=150)
-    @given(_STREAM, st.lists(st.integers(1, 40), max_size=20))
+    @check_property(150, _STREAM, st.lists(st.integers(1, 40), max_size=20))
     @example(b'PUTSCRIPT "a" {5+}\r\nkeep;\r\nNOOP\r\n', [1] * 20)
     def test_managesieve_parser_gives_the_same_events_however_the_input_is_split(
         self, stream: bytes, sizes: list[int]

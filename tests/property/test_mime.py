@@ -6,7 +6,6 @@ from email.mime.multipart import MIMEMultipart
 from email.mime.text import MIMEText
 from unittest.mock import patch
 
-from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial import unittest
 
@@ -19,6 +18,7 @@ from sora.mime.headers import find_raw_fields, split_raw_fields
 from sora.mime.parse import parse_message
 from sora.mime.section import BodySectionSpec, SectionKind, UnknownEncoding, decode_part, extract_section
 from sora.mime.text import make_preview
+from tests.property.examples import check_property
 from tests.unit.mime.grammar import check_body, check_envelope
 
 REAL = (
@@ -74,8 +74,7 @@ BODY = st.text(st.characters(codec="utf-8", exclude_categories=("Cs", "Cc")), ma
 
 
 class ArbitraryInputTests(unittest.SynchronousTestCase):
-    @settings(deadline=None, max_examples=100)
-    @given(raw=st.lists(ANY, min_size=5, max_size=5))
+    @check_property(100, raw=st.lists(ANY, min_size=5, max_size=5))
     def test_mime_parser_gives_a_valid_envelope_and_bodystructure_for_arbitrary_bytes(self, raw: list[bytes]) -> None:
         for one in raw:
             described = make_description(one)
@@ -85,8 +84,7 @@ class ArbitraryInputTests(unittest.SynchronousTestCase):
             self.assertGreater(described.thread, 0)
             self.assertNotIn("\0", described.body_text + described.header_text + described.subject + described.preview)
 
-    @settings(deadline=None, max_examples=100)
-    @given(raw=ANY)
+    @check_property(100, raw=ANY)
     def test_each_mime_part_lies_within_its_parent(self, raw: bytes) -> None:
         parts = parse_message(raw).parts
         for index, part in enumerate(parts):
@@ -96,8 +94,7 @@ class ArbitraryInputTests(unittest.SynchronousTestCase):
                 above = parts[part.parent]
                 self.assertTrue(above.body_start <= part.header_start and part.end <= above.end, (above, part))
 
-    @settings(deadline=None, max_examples=100)
-    @given(raw=ANY)
+    @check_property(100, raw=ANY)
     def test_imap_header_and_text_sections_together_equal_the_whole_message(self, raw: bytes) -> None:
         parsed = parse_message(raw)
         header, text = (
@@ -105,8 +102,7 @@ class ArbitraryInputTests(unittest.SynchronousTestCase):
         )
         self.assertEqual((header or b"") + (text or b""), raw)
 
-    @settings(deadline=None, max_examples=100)
-    @given(raw=ANY)
+    @check_property(100, raw=ANY)
     def test_each_mime_part_of_an_arbitrary_message_can_be_fetched_by_its_number(self, raw: bytes) -> None:
         parsed = parse_message(raw)
         for number in parsed.numbers:
@@ -143,21 +139,20 @@ FIELD_VALUES = [b"", b"Plain", b"=?utf-8?q?=C3=84?= B", b"\xc3\x84", b"a\0b", b"
 class FastPathTests(unittest.SynchronousTestCase):
     """The fast paths for usual input give the same results as the general paths."""
 
-    @settings(deadline=None, max_examples=300)
-    @given(raw=ANY)
+    @check_property(300, raw=ANY)
     def test_c_and_python_mime_parsers_give_the_same_result(self, raw: bytes) -> None:
         with patch.object(describe, "read_message", REFERENCES["read_message"]):
             expected = make_description(raw)
         self.assertEqual(make_description(raw), expected)
 
-    @given(
+    @check_property(
+        2_000,
         st.lists(
             st.sampled_from(
                 [*map(bytes, zip(b'a. \t\r,:;@()[]<>"\\')), b"Ann ", b"e@f", b"<b@c.d>", b'"q, r" ', b"\xc3"]
             )
-        )
+        ),
     )
-    @settings(max_examples=2_000)
     def test_fast_address_parser_agrees_with_the_general_parser(self, pieces: list[bytes]) -> None:
         value = b"".join(pieces)
         found = addresses.parse_address_list(value)
@@ -165,7 +160,10 @@ class FastPathTests(unittest.SynchronousTestCase):
             self.assertEqual(found.addresses, addresses._parse_any_list(value))
             self.assertEqual(AddressList(found.addresses, value).find_unwritten(), [])
 
-    @given(st.lists(st.tuples(st.sampled_from([b"subject", b"x" * 80, b"\xdc", b"to"]), st.sampled_from(FIELD_VALUES))))
+    @check_property(
+        100,
+        st.lists(st.tuples(st.sampled_from([b"subject", b"x" * 80, b"\xdc", b"to"]), st.sampled_from(FIELD_VALUES))),
+    )
     def test_header_fields_are_joined_with_newlines_to_form_the_text_for_search(
         self, fields: list[tuple[bytes, bytes]]
     ) -> None:
@@ -174,7 +172,7 @@ class FastPathTests(unittest.SynchronousTestCase):
         self.assertEqual(text, "\n".join(alone))
         self.assertEqual(sum(len(value.split("\n")) for value in values.values()), len(fields))
 
-    @given(st.lists(st.sampled_from(["w", " ", "\n\n", "\0", "long" * 30, " " * 300])))
+    @check_property(100, st.lists(st.sampled_from(["w", " ", "\n\n", "\0", "long" * 30, " " * 300])))
     def test_preview_is_a_prefix_of_the_normalized_message_text(self, pieces: list[str]) -> None:
         text = "".join(pieces)
         words = " ".join(text[: 20 * PREVIEW_MAX].replace("\0", "").split())
@@ -182,8 +180,8 @@ class FastPathTests(unittest.SynchronousTestCase):
 
 
 class NamedFieldTests(unittest.SynchronousTestCase):
-    @settings(deadline=None)
-    @given(
+    @check_property(
+        100,
         st.lists(
             st.sampled_from([b"To", b"tO", b"Toto", b"\xdc", b":", b": x", b" ", b"\t", b"\r", b"\n", b"\r\n", b"\0"])
         ),
@@ -198,8 +196,7 @@ class NamedFieldTests(unittest.SynchronousTestCase):
 
 
 class WellFormedMailTests(unittest.SynchronousTestCase):
-    @settings(deadline=None, max_examples=60)
-    @given(shape=st.lists(st.lists(BODY, min_size=1, max_size=3), min_size=1, max_size=3))
+    @check_property(60, shape=st.lists(st.lists(BODY, min_size=1, max_size=3), min_size=1, max_size=3))
     def test_mime_parser_finds_the_same_parts_as_pythons_email_package(self, shape: list[list[str]]) -> None:
         raw = _build_multipart(shape)
         parsed = parse_message(raw)

@@ -3,11 +3,11 @@
 from collections.abc import Callable
 from typing import Any, Protocol
 
-from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.protocols.mta import dovecot_auth, policy, socketmap
+from tests.property.examples import check_property
 
 _SIZES = st.lists(st.integers(1, 12), max_size=30)
 
@@ -32,8 +32,8 @@ class ChunkTests(SynchronousTestCase):
             self.assertLessEqual(framer.held_octets, held_max)
         self.assertEqual(found, make().feed(stream))
 
-    @settings(deadline=None, max_examples=300)
-    @given(
+    @check_property(
+        300,
         st.lists(
             st.one_of(st.sampled_from([b"9:domains x,", b"0:,", b"2:\xffx,", b"1", b":", b","]), st.binary(max_size=3)),
             max_size=12,
@@ -47,8 +47,8 @@ class ChunkTests(SynchronousTestCase):
             lambda: socketmap.SocketmapFramer(request_max=20), 31, b"".join(pieces), sizes
         )
 
-    @settings(deadline=None, max_examples=300)
-    @given(
+    @check_property(
+        300,
         st.lists(
             st.one_of(
                 st.sampled_from([b"size=1\n", b"\n", b"\r\n", b"recipient=a@b\r\n", b"=", b"x" * 20]),
@@ -63,8 +63,8 @@ class ChunkTests(SynchronousTestCase):
     ) -> None:
         self.assert_chunking_is_irrelevant(lambda: policy.PolicyFramer(request_max=40), 41, b"".join(pieces), sizes)
 
-    @settings(deadline=None, max_examples=300)
-    @given(
+    @check_property(
+        300,
         st.lists(
             st.one_of(
                 st.sampled_from(

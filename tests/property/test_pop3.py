@@ -3,12 +3,13 @@
 import io
 import poplib
 
-from hypothesis import example, given, settings
+from hypothesis import example
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.protocols.pop3.commands import Event, Pop3Framer, Pop3LineMalformed, Pop3LineTooLong, parse_command
 from sora.protocols.pop3.responses import format_retr, stuff_dots
+from tests.property.examples import check_property
 
 _LINES = st.sampled_from([b"STAT\r\n", b"PASS a b\r\n", b"RETR 1\n", b"\r\n", b"\r", b"\n", b"x" * 30, b"TOP 1 99\r\n"])
 _STREAM = st.lists(st.one_of(_LINES, st.binary(max_size=6)), max_size=15).map(b"".join)
@@ -28,8 +29,7 @@ def events(chunks: list[bytes]) -> list[Event]:
 
 
 class FramerPropertyTests(SynchronousTestCase):
-    @settings(deadline=None, max_examples=150)
-    @given(_STREAM, st.lists(st.integers(1, 40), max_size=20))
+    @check_property(150, _STREAM, st.lists(st.integers(1, 40), max_size=20))
     @example(b"x" * 50 + b"\r\nSTAT\r\n", [1] * 60)
     def test_pop3_parser_gives_the_same_events_however_the_input_is_split(
         self, stream: bytes, sizes: list[int]
@@ -40,8 +40,7 @@ class FramerPropertyTests(SynchronousTestCase):
             at += size
         self.assertEqual(events([*chunks, stream[at:]]), events([stream]))
 
-    @settings(deadline=None, max_examples=150)
-    @given(_STREAM)
+    @check_property(150, _STREAM)
     def test_pop3_parser_either_parses_or_cleanly_refuses_any_line(self, stream: bytes) -> None:
         for event in events([stream]):
             if not isinstance(event, Pop3LineTooLong):
@@ -54,8 +53,7 @@ class FramerPropertyTests(SynchronousTestCase):
 
 
 class MessagePropertyTests(SynchronousTestCase):
-    @settings(deadline=None, max_examples=400)
-    @given(_MESSAGE, st.integers(8, 16))
+    @check_property(400, _MESSAGE, st.integers(8, 16))
     def test_dot_stuffing_keeps_the_end_of_a_pop3_response_unambiguous_for_any_message(
         self, message: bytes, piece: int
     ) -> None:
@@ -71,8 +69,7 @@ class MessagePropertyTests(SynchronousTestCase):
         self.assertEqual(client.file.read(), b"+OK next\r\n")  # type: ignore[attr-defined]
         self.assertEqual(len(lines), whole.count(b"\n"))
 
-    @settings(deadline=None, max_examples=400)
-    @given(_MESSAGE, _MESSAGE)
+    @check_property(400, _MESSAGE, _MESSAGE)
     def test_buffered_and_streamed_retr_produce_the_same_dot_stuffing(self, trace: bytes, body: bytes) -> None:
         head = b"+OK %d octets\r\n" % len(trace + body)
         for known in ("not yet", "perhaps"):

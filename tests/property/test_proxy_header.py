@@ -1,12 +1,13 @@
 """T4 and T5 for the PROXY protocol: any octets in any chunking give the same header and rest, or the same error."""
 
-from hypothesis import example, given, settings
+from hypothesis import example
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.core import limits
 from sora.core.origin import ForwardedOrigin
 from sora.protocols.wire.proxy_header import ProxyHeaderMalformed, ProxyHeaderMissing, ProxyHeaderReader
+from tests.property.examples import check_property
 from tests.unit.protocols.wire.headers import CLIENT, CLIENT_6, SERVER, SERVER_6, binary, line, raw, value
 
 _VALUES = st.lists(st.builds(value, st.integers(0, 255), st.binary(max_size=9)), max_size=4).map(b"".join)
@@ -34,8 +35,7 @@ def outcome(chunks: list[bytes]) -> tuple[ForwardedOrigin, bytes] | str | None:
 
 class ReaderPropertyTests(SynchronousTestCase):
     # Covers T5 of docs/develop/test-cases.md.
-    @settings(deadline=None, max_examples=300)
-    @given(_HEADER, st.binary(max_size=30), st.lists(st.integers(1, 40), max_size=20))
+    @check_property(300, _HEADER, st.binary(max_size=30), st.lists(st.integers(1, 40), max_size=20))
     @example(line(), b"PROXY TCP4", [1] * 80)
     @example(binary(checksum=True), line(), [1] * 80)
     def test_splitting_a_proxy_protocol_header_into_chunks_does_not_change_the_parsed_result(

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 
-from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -21,6 +20,7 @@ from sora.sieve.compile import compile_script
 from sora.sieve.grammar import ArgumentKind, CommandSignature, TaggedOption, TestSignature
 from sora.sieve.parse import ScriptInvalid
 from sora.sieve.run import ScriptProgram, ScriptResult, execute_scripts
+from tests.property.examples import check_property
 from tests.unit.sieve.scripts import MESSAGE, MIXED, make_run_context
 
 _REQUIRE = f"require [{', '.join(f'{chr(34)}{name}{chr(34)}' for name in sorted(compile.EXTENSIONS))}];\n"
@@ -134,8 +134,9 @@ def run(script: bytes, message: bytes) -> ScriptResult:
 
 
 class SieveTests(SynchronousTestCase):
-    @settings(deadline=None, max_examples=150)
-    @given(st.lists(_COMMAND, min_size=1, max_size=3), st.sampled_from([MESSAGE, MIXED, b"", b"\r\n", b"x"]))
+    @check_property(
+        150, st.lists(_COMMAND, min_size=1, max_size=3), st.sampled_from([MESSAGE, MIXED, b"", b"\r\n", b"x"])
+    )
     def test_every_valid_sieve_script_decides_what_happens_to_the_message(
         self, commands: list[str], message: bytes
     ) -> None:
@@ -152,15 +153,15 @@ class SieveTests(SynchronousTestCase):
                 )
             )
 
-    @settings(deadline=None, max_examples=300)
-    @given(
+    @check_property(
+        300,
         st.one_of(
             st.binary(max_size=60),
             st.lists(
                 st.sampled_from(_WORDS),
                 max_size=30,
             ).map(lambda words: " ".join(words).encode()),
-        )
+        ),
     )
     def test_sieve_compiler_reports_every_error_in_random_input_with_line_and_column(self, octets: bytes) -> None:
         try:
@@ -169,8 +170,7 @@ class SieveTests(SynchronousTestCase):
             self.assertTrue(error.mistakes)
             self.assertTrue(all(one.line >= 1 and one.column >= 1 and one.message for one in error.mistakes))
 
-    @settings(deadline=None, max_examples=100)
-    @given(_REQUIRED, st.lists(_RULE, min_size=1, max_size=5), st.lists(_RULE, max_size=2))
+    @check_property(100, _REQUIRED, st.lists(_RULE, min_size=1, max_size=5), st.lists(_RULE, max_size=2))
     def test_cached_sieve_syntax_check_gives_the_same_result_as_the_compiler(
         self, required: list[str], rules: list[str], others: list[str]
     ) -> None:

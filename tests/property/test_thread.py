@@ -4,13 +4,13 @@ import re
 from array import array
 from collections.abc import Sequence
 
-from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial import unittest
 
 from sora.core.mailbox import threads
 from sora.core.mailbox.threads import ThreadColumns
 from sora.protocols.imap import search_parse
+from tests.property.examples import check_property
 
 IDS = st.integers(0, 9)
 MAILS = st.lists(
@@ -64,13 +64,13 @@ def link_naively(own: Sequence[int], references: Sequence[Sequence[int]]) -> lis
 class ThreadTests(unittest.SynchronousTestCase):
     """All algorithms."""
 
-    @given(MAILS)
+    @check_property(100, MAILS)
     def test_threading_picks_the_same_parents_as_the_rfc_5256_algorithm(
         self, mails: list[tuple[int, list[int], int, int, bool]]
     ) -> None:
         self.check_links(mails)
 
-    @given(st.lists(st.tuples(st.integers(0, 30), st.integers(0, 8), st.integers(0, 3)), max_size=40))
+    @check_property(100, st.lists(st.tuples(st.integers(0, 30), st.integers(0, 8), st.integers(0, 3)), max_size=40))
     def test_threading_of_reply_chains_follows_rfc_5256(self, replies: list[tuple[int, int, int]]) -> None:
         # A message answers an earlier one, sometimes has its id, and sometimes lacks a reference.
         mails: list[tuple[int, list[int], int, int, bool]] = []
@@ -87,7 +87,7 @@ class ThreadTests(unittest.SynchronousTestCase):
         parents = array("i", threads.find_parents(columns(mails).ids)) if mails else []
         self.assertEqual(list(parents), [-1 if parent is None else parent for parent in expected])
 
-    @given(MAILS)
+    @check_property(100, MAILS)
     def test_thread_response_has_each_message_once_and_balanced_parentheses(
         self, mails: list[tuple[int, list[int], int, int, bool]]
     ) -> None:
@@ -98,7 +98,7 @@ class ThreadTests(unittest.SynchronousTestCase):
             self.assertNotIn("()", text)
             self.assertIsNone(re.search(r"\d\(|\) |\( ", text), text)
 
-    @given(MAILS)
+    @check_property(100, MAILS)
     def test_thread_siblings_are_sorted_by_sent_date(self, mails: list[tuple[int, list[int], int, int, bool]]) -> None:
         made = columns(mails)
         forest = threads.references(made)

@@ -2,7 +2,6 @@
 
 from array import array
 
-from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial import unittest
 
@@ -11,6 +10,7 @@ from sora.core.mailbox import version
 from sora.core.mailbox.version import MailboxVersion
 from sora.core.mailbox.view import ExpungePolicy, OwnStoreChange, SessionView
 from sora.core.uidset import STAR, UidSet
+from tests.property.examples import check_property
 
 ACTIONS = st.lists(
     st.tuples(
@@ -148,8 +148,7 @@ class Client:
 
 
 class ViewModelTests(unittest.SynchronousTestCase):
-    @settings(deadline=None, max_examples=100)
-    @given(st.integers(0, 6), ACTIONS, MANY)
+    @check_property(100, st.integers(0, 6), ACTIONS, MANY)
     def test_two_imap_sessions_agree_with_a_reference_model_of_the_mailbox(self, count, actions, many):
         self.patch(version, "_MANY", many)
         server = Server(count)
@@ -177,8 +176,7 @@ class ViewModelTests(unittest.SynchronousTestCase):
             assert client.flags.items() >= {uid: bits for uid, (bits, _) in server.mail.items()}.items()
             assert client.view.uids is server.version.uids
 
-    @settings(deadline=None, max_examples=50)
-    @given(st.integers(0, 6), ACTIONS, MANY)
+    @check_property(50, st.integers(0, 6), ACTIONS, MANY)
     def test_incrementally_updated_mailbox_version_equals_one_built_from_scratch(self, count, actions, many):
         self.patch(version, "_MANY", many)
         server = Server(count)

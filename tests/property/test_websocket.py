@@ -2,12 +2,12 @@
 
 import unittest
 
-from hypothesis import given
 from hypothesis import strategies as st
 from wsproto.connection import CLIENT, Connection
 from wsproto.events import Ping, TextMessage
 
 from sora.protocols.wire.websocket import WebSocketFrames
+from tests.property.examples import check_property
 
 TEXTS = st.lists(st.tuples(st.text(max_size=300), st.booleans()), max_size=5)
 
@@ -19,7 +19,7 @@ def cut(octets: bytes, places: list[int]) -> list[bytes]:
 
 
 class WebSocketProperties(unittest.TestCase):
-    @given(TEXTS, st.lists(st.integers(0, 5_000), max_size=6))
+    @check_property(100, TEXTS, st.lists(st.integers(0, 5_000), max_size=6))
     def test_websocket_parser_returns_each_framed_message_unchanged(
         self, texts: list[tuple[str, bool]], places: list[int]
     ) -> None:
@@ -34,7 +34,7 @@ class WebSocketProperties(unittest.TestCase):
         self.assertEqual(received, sent)
         self.assertTrue(server.is_open)
 
-    @given(st.binary(max_size=300), st.lists(st.integers(0, 300), max_size=4))
+    @check_property(100, st.binary(max_size=300), st.lists(st.integers(0, 300), max_size=4))
     def test_websocket_parser_gives_the_same_result_however_the_input_is_split(
         self, octets: bytes, places: list[int]
     ) -> None:
