@@ -13,6 +13,7 @@ from sora.config.secret import Secret
 from sora.config.servers import ServerSection
 from sora.config.setting import NestedTable, list_settings
 from sora.core.errors import ConfigurationInvalid
+from tests.long import long_test
 
 OWNERS_EXAMPLES = {
     "an IMAP proxy": (
@@ -324,14 +325,23 @@ class WrongTypesTests(unittest.SynchronousTestCase):
             if isinstance(description, NestedTable) and not description.many:
                 yield from self.paths(description.section, f"{prefix}{name}.")
 
+    def list_keys(self) -> list[str]:
+        """Return the keys of all settings and tables."""
+        server_keys = self.paths(ServerSection, "servers.imap.")
+        return [*self.paths(Configuration, ""), *server_keys, "servers", "servers.imap", "server"]
+
+    def test_config_parser_does_not_crash_if_all_settings_have_the_same_value(self) -> None:
+        keys = dict.fromkeys(self.list_keys())
+        tables = {key.rpartition(".")[0] for key in keys}
+        for value in self.VALUES:
+            text = "".join(f"{key} = {value}\n" for key in keys if key not in tables)
+            error = self.assertRaises(ConfigurationInvalid, parse_configuration, text, None, {})
+            # Invalid TOML would be a single complaint.
+            self.assertGreater(len(error.complaints), 1, value)
+
+    @long_test
     def test_config_parser_does_not_crash_on_a_value_of_the_wrong_type(self) -> None:
-        keys = [
-            *self.paths(Configuration, ""),
-            *self.paths(ServerSection, "servers.imap."),
-            "servers",
-            "servers.imap",
-            "server",
-        ]
+        keys = self.list_keys()
         accepted = 0
         for key in keys:
             for value in self.VALUES:

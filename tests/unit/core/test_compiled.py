@@ -15,6 +15,7 @@ import sora.protocols.lmtp.framer  # noqa: F401  the modules with compiled funct
 from sora.core.compiled import IS_COMPILED, REFERENCES
 from sora.mime.headers import split_lines
 from tests.faults import octets
+from tests.long import long_test
 
 
 class CompiledTests(unittest.SynchronousTestCase):
@@ -26,7 +27,13 @@ class CompiledTests(unittest.SynchronousTestCase):
     def test_c_functions_match_their_python_equivalents(self) -> None:
         module = importlib.import_module("sora.core._octets")
         self.assertEqual({name for name in vars(module) if not name.startswith("_")}, set(REFERENCES))
-        for seed in range(400):
+        for seed in range(40):
+            octets.compare(module, seed)
+
+    @long_test
+    def test_c_functions_match_their_python_equivalents_on_more_inputs(self) -> None:
+        module = importlib.import_module("sora.core._octets")
+        for seed in range(40, 400):
             octets.compare(module, seed)
 
     def test_c_extension_splits_words_at_the_same_white_space_as_python(self) -> None:

@@ -1,5 +1,10 @@
 """A checker of ENVELOPE and BODYSTRUCTURE against the grammar of RFC 3501 9; bounded recursion."""
 
+import re
+
+_QUOTED = re.compile(rb'"((?:[^"\\\r\n\0\x80-\xff]|\\["\\])*)"')
+_ESCAPE = re.compile(rb"\\(.)")
+
 
 class Ungrammatical(Exception):
     """The text is not what the grammar allows."""
@@ -38,21 +43,11 @@ class Reader:
                 raise Ungrammatical("bad literal")
             self.at += size
             return value
-        self.expect(b'"')
-        value = bytearray()
-        while True:
-            octet = self.text[self.at : self.at + 1]
-            self.at += 1
-            if octet == b'"':
-                return bytes(value)
-            if octet == b"\\":
-                octet = self.text[self.at : self.at + 1]
-                self.at += 1
-                if octet not in (b'"', b"\\"):
-                    raise Ungrammatical("bad escape")
-            if octet in (b"", b"\r", b"\n", b"\0") or octet > b"\x7f":
-                raise Ungrammatical(f"octet {octet!r} in a quoted string")
-            value += octet
+        quoted = _QUOTED.match(self.text, self.at)
+        if quoted is None:
+            raise Ungrammatical(f"no quoted string at {self.text[self.at : self.at + 40]!r}")
+        self.at = quoted.end()
+        return _ESCAPE.sub(rb"\1", quoted[1]) if b"\\" in quoted[1] else quoted[1]
 
     def nstring(self) -> bytes | None:
         if self.is_next(b"NIL"):

@@ -37,6 +37,7 @@ from sora.host.setup.configuration import ServiceParts
 from sora.host.setup.files import TextFile, find_obstacle, is_missing
 from sora.host.setup.postfix import PostfixChange, PostfixSettings
 from sora.net.tls import ensure_self_signed
+from tests.long import long_test
 from tests.unit.admin.test_cli import CliTestCase
 
 ETC = Path(__file__).resolve().parents[4] / "etc"
@@ -219,8 +220,14 @@ class FileTests(CliTestCase):
                 self.assertEqual("autoconfig" in made.servers, parts.has_web_ports)
                 self.assertEqual(made.active_letsencrypt is not None, parts.has_letsencrypt)
                 self.assertEqual(made.spam_training.enabled, parts.has_spam_filter)
-                self.assertTrue(configuration.is_own_text(text, SITE, SOCKETS))
+        self.assertTrue(configuration.is_own_text(text, SITE, SOCKETS))
         self.assertFalse(configuration.is_own_text(f"{text}\n", SITE, SOCKETS))
+
+    @long_test
+    def test_quickstart_recognizes_its_own_file_for_every_combination_of_optional_services(self) -> None:
+        for parts in ServiceParts.list_all():
+            text = configuration.make_text(SITE, SOCKETS, parts)
+            self.assertTrue(configuration.is_own_text(text, SITE, SOCKETS), parts)
 
     def test_quickstart_adds_the_milter_section_to_an_old_config_file_only_once(self) -> None:
         text = configuration.make_text(SITE, SOCKETS)

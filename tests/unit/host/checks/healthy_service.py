@@ -3,7 +3,7 @@
 from datetime import UTC, datetime, timedelta
 from email import message_from_string
 from email.message import Message
-from functools import partial
+from functools import cache, partial
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Any
@@ -12,6 +12,7 @@ from twisted.internet.defer import Deferred, maybeDeferred, succeed
 
 from sora.admin.doctor.examination import CHECKS, read_health, run_check
 from sora.config.load import parse_configuration
+from sora.extraction import launcher
 from sora.host.checks.examined_service import DoctorFinding, ExaminedService, SkippedCheck
 from sora.host.checks.host_probe import DiskSpace, ServedCertificate, WaitingMail
 from sora.host.configuration_check import RemarkSeverity
@@ -47,6 +48,8 @@ RECORDS = {
     ("_submissions._tcp.example.org", "SRV"): [f"0 1 465 {HOST}"],
     ("_mta-sts.example.org", "TXT"): ["v=STSv1; id=1"],
 }
+_extract_document_once = cache(launcher.extract_document)
+"""Each examination reads the same sample documents, which takes a new process for each of them."""
 
 
 class HealthyHost:
@@ -143,6 +146,7 @@ class DoctorTestCase(CliTestCase):
         self.now = datetime.fromtimestamp(self.clock.seconds(), UTC)
         self.successResultOf(self.storage.store.backups.record(BackupRecord(self.now, "/srv/backup", 1)))
         self.patch(DiskProbe, "find_distance", lambda *_: succeed(self.distance))
+        self.patch(launcher, "extract_document", _extract_document_once)
         self.distance = PlaceDistance.ELSEWHERE
         self.host = HealthyHost(self.now)
         self.records = {**RECORDS, ("one._domainkey.example.org", "TXT"): ["v=DKIM1; p=AA"]}
