@@ -15,6 +15,7 @@ from tests.cost.growth import measure_growth
 from tests.cost.hostile_text import HostileText
 from tests.cost.jmap_requests import CostlyAccount
 from tests.cost.purity import find_outside_access
+from tests.long import long_test
 
 SEED = 1
 ROUNDS = 1
@@ -23,10 +24,18 @@ ROUNDS = 1
 class SearchTests(unittest.SynchronousTestCase):
     """The search is the same each time."""
 
-    def test_short_fuzzing_run_finds_no_function_with_superlinear_running_time(self) -> None:
+    def assert_no_findings(self, *names: str) -> None:
+        """Search the functions whose names begin with one of `names`, or all."""
         command = [sys.executable, "-m", "tests.cost", "--seed", str(SEED), "--rounds", str(ROUNDS), "--minutes", "5"]
-        result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+        result = subprocess.run([*command, *names], cwd=ROOT, capture_output=True, text=True, check=False)
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+
+    def test_short_fuzzing_run_finds_no_superlinear_running_time_in_lmtp_and_the_imap_framer(self) -> None:
+        self.assert_no_findings("sora.protocols.lmtp", "sora.protocols.imap.framer")
+
+    @long_test
+    def test_short_fuzzing_run_finds_no_function_with_superlinear_running_time(self) -> None:
+        self.assert_no_findings()
 
 
 class JmapRequestTests(CostlyAccount):

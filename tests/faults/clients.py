@@ -11,7 +11,7 @@ from twisted.python.failure import Failure
 from sora import aio
 
 HOST: Final = "127.0.0.1"
-ANSWER_TIMEOUT: Final = 20.0
+ANSWER_TIMEOUT: Final = 30.0
 _LITERAL = re.compile(rb"\{(\d+)\}\Z")
 _EXISTS = re.compile(rb"\* (\d+) EXISTS\Z")
 _FETCH = re.compile(rb"\* (\d+) FETCH \([^\r]*?\bUID (\d+)")
@@ -240,6 +240,6 @@ async def open_lmtp(reactor: Any, port: int) -> LmtpClientSession:
 
 async def _connect(reactor: Any, port: int, client: _LineClient) -> None:
     try:
-        await TCP4ClientEndpoint(reactor, HOST, port, timeout=5).connect(Factory.forProtocol(lambda: client))
+        await TCP4ClientEndpoint(reactor, HOST, port).connect(Factory.forProtocol(lambda: client))
     except Exception as error:  # noqa: BLE001  for any reason, there is no connection
         raise NoAnswer(f"cannot connect: {error}") from None

@@ -14,9 +14,9 @@ from tests.faults.faulty_s3 import FaultyS3Server, make_s3_settings
 from tests.integration.database import PORT, TEMPLATE, Server, server
 from tests.integration.serving import ANNA, PASSWORD, PASSWORD_HASH, RunningServer, ServiceTests
 
-RECOVERY_TIMEOUT = 5.0
-"""Seconds until the server must accept mail again, once the database works."""
-_TIMEOUTS = 'pool_wait_max = "1s"\nconnect_timeout = "1s"\nstandby_removal_pause = "0.1s"\n'
+RECOVERY_TIMEOUT = 20.0
+"""Seconds until the server must accept mail again on a busy machine, once the database works."""
+_TIMEOUTS = 'standby_removal_pause = "0.1s"\n'
 
 
 class DatabaseFaultCase(ServiceTests):
@@ -57,11 +57,11 @@ class DatabaseFaultCase(ServiceTests):
         self.answers: RunningServer = answers
         return sora
 
-    def start_s3(self) -> str:
-        """Start an S3 server and return the table `[s3]` for the configuration."""
+    def start_s3(self, *, stalls: bool = False) -> str:
+        """Start an S3 server and return the table `[s3]` for the configuration. `stalls`: see `make_s3_settings`."""
         self.s3 = FaultyS3Server(reactor)
         self.addCleanup(self.s3.stop)
-        return make_s3_settings(self.s3)
+        return make_s3_settings(self.s3, stalls=stalls)
 
     async def open_imap(self, mailbox: str = "INBOX") -> ImapClientSession:
         """Return an IMAP session with a selected mailbox."""

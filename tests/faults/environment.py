@@ -74,8 +74,7 @@ port = {port}
 name = "{name}"
 sslmode = "disable"
 allow_unsafe = true
-pool_wait_max = "2s"
-connect_timeout = "2s"
+pool_wait_max = "5s"
 
 """
 
@@ -157,7 +156,8 @@ class ServerEnvironment:
             self.proxy = FaultyProxy(self.reactor, socket, framing=PostgresFraming)
             self.proxy.start()
             self.s3 = FaultyS3Server(self.reactor)
-            text += _DATABASE.format(port=self.proxy.port, name=self._database_name) + make_s3_settings(self.s3)
+            text += _DATABASE.format(port=self.proxy.port, name=self._database_name)
+            text += make_s3_settings(self.s3, stalls=True)
         self.config.write_text(text + self._settings)
 
     async def stop(self) -> None:

@@ -139,10 +139,10 @@ class FaultyS3Server(Server):
         self._port = self._reactor.listenTCP(port, self._port.factory, interface="127.0.0.1")
 
 
-def make_s3_settings(server: Server) -> str:
-    """Return the table `[s3]` for a server, with short timeouts."""
+def make_s3_settings(server: Server, *, stalls: bool) -> str:
+    """Return the table `[s3]` for a server. If it `stalls` requests, their timeout is short."""
+    timeouts = 'timeout = "1s"\ndeadline = "10s"\n' if stalls else ""
     return (
         f'[s3]\nendpoint = "{server.endpoint}"\ndisable_tls = true\nbucket = "mail"\nregion = "{REGION}"\n'
-        f'path_style = true\naccess_key = "{ACCESS}"\nsecret_key = "{SECRET}"\n'
-        'timeout = "1s"\ndeadline = "3s"\nconnect_timeout = "1s"\n'
+        f'path_style = true\naccess_key = "{ACCESS}"\nsecret_key = "{SECRET}"\n{timeouts}'
     )

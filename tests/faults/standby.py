@@ -46,7 +46,7 @@ def start_pair() -> tuple[Server, StandbyServer]:
         standby = StandbyServer(primary)
         primary.execute("postgres", "ALTER SYSTEM SET synchronous_standby_names = '*'")
         primary.execute("postgres", "SELECT pg_reload_conf()")
-        deadline = time.monotonic() + 20
+        deadline = time.monotonic() + 60
         while not _has_standby(primary):
             if time.monotonic() > deadline:
                 raise RuntimeError("the standby does not follow the primary")

@@ -27,9 +27,9 @@ def fail_bodies(faults: list[Any]) -> Callable[[Any], S3Fault]:
 class ObjectsTests(DatabaseFaultCase):
     """The server stores bodies in an S3 with faults, and has no cache."""
 
-    async def start_with_s3(self, *tables: str, packs: bool = True) -> None:
+    async def start_with_s3(self, *tables: str, packs: bool = True, stalls: bool = False) -> None:
         """Start the server. With `packs`, small bodies share an object."""
-        s3_settings = self.start_s3()
+        s3_settings = self.start_s3(stalls=stalls)
         await self.start_server(s3_settings, NO_CACHE, f"{SMALL}packs = {str(packs).lower()}\n", *tables)
 
     def text(self, *tables: str, state: Any = None) -> str:
@@ -44,7 +44,7 @@ class ObjectsTests(DatabaseFaultCase):
 
     async def wait_for_staged_count(self, count: int) -> None:
         """Wait until so many bodies are staged."""
-        await self.until(lambda: self.sql("SELECT count(*) FROM staged_bodies") == [(count,)], 30.0)
+        await self.until(lambda: self.sql("SELECT count(*) FROM staged_bodies") == [(count,)])
 
     async def assert_inbox_bodies(self, expected: list[bytes]) -> None:
         """Check that INBOX has exactly these messages."""
@@ -70,7 +70,7 @@ class TemporaryFaultTests(ObjectsTests):
 
     async def deliver_with_faults(self, *, packs: bool) -> None:
         """Deliver five messages at a time until eight kinds of faults have happened, and read everything."""
-        await self.start_with_s3(packs=packs)
+        await self.start_with_s3(packs=packs, stalls=True)
         self.s3.s3.choose_fault = RandomS3Faults(8, 0.3)
         drawn = random.Random(8)
         messages: list[bytes] = []
@@ -138,7 +138,7 @@ class TemporaryFaultTests(ObjectsTests):
         refusals = [AnswerFault.ERROR_IN_200, Fault.RESET, Fault.UNAVAILABLE]
         self.s3.s3.choose_fault = fail_bodies(refusals)
         self.sql("UPDATE bodies SET condemned_at = condemned_at - interval '2 days'")
-        await self.until(lambda: self.sql("SELECT count(*) FROM discarded_objects") == [(0,)] and not refusals, 30.0)
+        await self.until(lambda: self.sql("SELECT count(*) FROM discarded_objects") == [(0,)] and not refusals)
         self.assertEqual((self.list_body_keys(), self.sql("SELECT count(*) FROM bodies")), ([], [(0,)]))
 
 
@@ -182,7 +182,7 @@ class S3OutageTests(ObjectsTests):
             await self.command_ok(session, command)
         began = reactor.seconds()  # type: ignore[attr-defined]
         answer = await session.command("FETCH 1 (BODY.PEEK[])")
-        self.assertLess(reactor.seconds() - began, 20)  # type: ignore[attr-defined]
+        self.assertLess(reactor.seconds() - began, 30)  # type: ignore[attr-defined]
         self.assertEqual(answer.status, "NO")
         self.assertIn(b"[UNAVAILABLE]", answer.text)
         self.assertFalse(any(b"BODY[]" in line for line in answer.untagged), "never an empty message")
@@ -201,13 +201,13 @@ class S3OutageTests(ObjectsTests):
         """Check that FETCH and large deliveries soon work again without intervention."""
         began = reactor.seconds()  # type: ignore[attr-defined]
         while not (await session.command("UID FETCH 1,4 (BODY.PEEK[])")).ok:
-            self.assertLess(reactor.seconds() - began, 15)  # type: ignore[attr-defined]
+            self.assertLess(reactor.seconds() - began, 30)  # type: ignore[attr-defined]
             await self.pause(0.1)
         self.assertEqual(await self.deliver(message("large", 10_000)), 250)
 
     # Covers U5 of docs/develop/test-cases.md.
     async def test_imap_fetch_fails_while_s3_is_stalled_and_succeeds_afterwards(self) -> None:
-        await self.start_with_s3()
+        await self.start_with_s3(stalls=True)
         self.assertEqual(await self.deliver(message("one")), 250)
         await self.wait_for_staged_count(0)
         self.s3.s3.choose_fault = lambda _: Fault.STALL

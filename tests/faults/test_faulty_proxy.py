@@ -75,14 +75,14 @@ class OctetFramingTests(unittest.TestCase):
         return client
 
     async def send_with_fault(self, fault: ProxyFault) -> tuple[bytes, bool]:
-        """Send data while a fault happens; return what came back soon, and whether the connection has ended."""
+        """Send data while a fault happens; return what came back, and whether the connection has ended."""
         proxy, first = await self.start_proxy()
         first.transport.loseConnection()
         proxy.add_fault(fault)
         client = await self.connect(proxy)
         client.transport.write(SENT)
         await fault.happened.wait()
-        await aio.sleep(reactor, 0.05)  # type: ignore[arg-type]
+        await _wait_for_either(aio.start(client.octets(len(SENT))), client.ended)
         return client.data, client.ended.is_done
 
     async def test_fault_injection_proxy_forwards_everything_by_default(self) -> None:
@@ -201,7 +201,7 @@ class PostgresFramingTests(DatabaseTests):
 
         def work() -> Any:
             where = {"host": HOST, "port": self.proxy.port, "user": "sora", "dbname": self.settings.name}
-            connection = psycopg2.connect(**where, sslmode=sslmode, connect_timeout=5)
+            connection = psycopg2.connect(**where, sslmode=sslmode, connect_timeout=60)
             connection.autocommit = True
             try:
                 with connection.cursor() as cursor:

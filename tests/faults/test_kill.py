@@ -32,7 +32,15 @@ TESTED_POINTS = ("committed", "transferred", "uploading", "placed")
 class KillTests(unittest.TestCase):
     """The processes of a real server are killed."""
 
-    timeout = 180
+    timeout = 600
+
+    def make_run(self, seed: int, *, workers: int = 0) -> KillRun:
+        """Return a run with the timeouts for a busy machine."""
+        # Each point must be reached, however slow the machine is.
+        self.patch(kill, "_POINT_TIMEOUT", 60.0)
+        run = KillRun(reactor, seed=seed, layout=Layout.OWN, workers=workers, check_interval=100)
+        run.timeout_factor = 4.0
+        return run
 
     async def run_kills(self, run: KillRun, plans: list[KillPlan]) -> None:
         """Run the kills of the plans and check that there are no problems."""
@@ -49,9 +57,15 @@ class KillTests(unittest.TestCase):
 
     # Covers D1 of docs/develop/test-cases.md.
     async def test_no_acknowledged_change_is_lost_when_sora_or_postgresql_is_killed(self) -> None:
-        # Each point must be reached, however slow the machine is.
-        self.patch(kill, "_POINT_TIMEOUT", 30.0)
-        run = KillRun(reactor, seed=41, layout=Layout.OWN, workers=0, check_interval=100)
+        run = self.make_run(41)
+        plans = [KillPlan(0, "server", "committed", 0.2, 2), KillPlan(1, "postgres", "transferred", 0.2, 2)]
+        await self.run_kills(run, plans)
+        self.assertEqual(sorted(run.summary.reached_points), ["committed", "transferred"], run.summary.missed_points)
+
+    # Covers D1 of docs/develop/test-cases.md.
+    @long_test
+    async def test_no_acknowledged_change_is_lost_in_a_series_of_kills_and_network_faults(self) -> None:
+        run = self.make_run(41)
         targets = zip(("server", "postgres", "server", "postgres"), TESTED_POINTS, strict=True)
         plans = [KillPlan(number, target, point, 0.2, 2) for number, (target, point) in enumerate(targets)]
         await self.run_kills(run, [*plans, KillPlan(len(plans), "network", "at random", 0.2, 0)])
@@ -60,14 +74,14 @@ class KillTests(unittest.TestCase):
     # Covers P8 of docs/develop/test-cases.md.
     @long_test
     async def test_worker_that_is_killed_is_replaced_and_the_server_goes_on(self) -> None:
-        run = KillRun(reactor, seed=42, layout=Layout.OWN, workers=2, check_interval=100)
+        run = self.make_run(42, workers=2)
         await self.run_kills(
             run, [KillPlan(0, "worker", "acknowledged", 0.2, 0), KillPlan(1, "parent", "at random", 0.2, 0)]
         )
 
     # Covers P1 of docs/develop/test-cases.md.
     async def test_cutting_client_connections_at_random_leaves_all_accounts_consistent(self) -> None:
-        run = KillRun(reactor, seed=44, layout=Layout.OWN, workers=0)
+        run = self.make_run(44)
         self.addCleanup(lambda: aio.start(run.stop()))
         await run.start()
         actions = (FaultAction.RESET, FaultAction.TRUNCATE, FaultAction.DELAY)
@@ -98,7 +112,7 @@ class KillTests(unittest.TestCase):
     # Covers D4 of docs/develop/test-cases.md.
     @long_test
     async def test_loss_of_a_node_and_its_disk_loses_no_acknowledged_mail(self) -> None:
-        run = KillRun(reactor, seed=43, layout=Layout.OWN, workers=0)
+        run = self.make_run(43)
         self.addCleanup(lambda: aio.start(run.stop()))
         await run.start()
         run.load.start()

@@ -47,7 +47,7 @@ def run_python(*arguments: str, cwd: Path, path: str = "", **variables: str) -> 
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
-        timeout=120,
+        timeout=600,
         check=False,
     )
     if done.returncode:
@@ -74,6 +74,7 @@ def _pack() -> Path:
     return copy
 
 
+@long_test
 class WheelTests(unittest.SynchronousTestCase):
     """Built from a copy, without network."""
 
@@ -108,7 +109,6 @@ class WheelTests(unittest.SynchronousTestCase):
         self.assertTrue(compiled <= {"sora/core/_octets.abi3.so"}, compiled)
         self.assertEqual("none-any" in self.wheel.name, not compiled)
 
-    @long_test
     def test_checkout_and_sdist_build_the_same_wheel(self) -> None:
         run_python(*BUILD, "--wheel", "--outdir", "again", cwd=self.copy)
         self.assertEqual((self.copy / "again" / self.wheel.name).read_bytes(), self.wheel.read_bytes())

@@ -79,7 +79,7 @@ class OAuthTests(unittest.SynchronousTestCase):
 
     def test_imap_idle_ends_with_bye_when_the_oauth_token_expires(self) -> None:
         client = self.connect()
-        client.authenticate("XOAUTH2", lambda _: self.message("XOAUTH2", exp=int(time.time()) + 3))
+        client.authenticate("XOAUTH2", lambda _: self.message("XOAUTH2", exp=int(time.time()) + 8))
         client.select()
         client.send(b"i IDLE\r\n")
         self.assertTrue(client.readline().startswith(b"+ "))

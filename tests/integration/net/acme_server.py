@@ -38,6 +38,7 @@ class AcmeServer:
 
         class Handler(BaseHTTPRequestHandler):
             protocol_version = "HTTP/1.1"
+            disable_nagle_algorithm = True
 
             def do_GET(self) -> None:
                 outer.serve(self)
@@ -191,7 +192,7 @@ class AcmeServer:
         """Check a host's HTTP challenge; return the reason for a failure, or an empty string."""
         if not self.port:
             return ""
-        line = HTTPConnection("127.0.0.1", self.port, timeout=10)
+        line = HTTPConnection("127.0.0.1", self.port, timeout=60)
         try:
             line.request("GET", f"/.well-known/acme-challenge/token-{number}", headers={"Host": name})
             found = line.getresponse().read().decode()

@@ -44,7 +44,7 @@ class OffsetClock:
 class CertificatesTests(unittest.TestCase):
     """Nodes on one store, and an authority."""
 
-    timeout = 60
+    timeout = 300
 
     def setUp(self) -> None:
         self.authority = AcmeServer().__enter__()
@@ -70,7 +70,7 @@ class CertificatesTests(unittest.TestCase):
             section=LetsEncryptSection(domains=(*waiting, NAME), key_type="ecdsa-p256", renew_before=30 * 24 * HOUR),
             holder=name,
             reactor=reactor,
-            timeouts=AuthorityTimeouts(call_timeout=call, work_timeout=5.0, poll_interval=0.01),
+            timeouts=AuthorityTimeouts(call_timeout=call, work_timeout=60.0, poll_interval=0.01),
             can_begin=can_begin,
         )
 

@@ -44,6 +44,11 @@ class ProxiedPortCase(SteppedReactorCase):
             self.turn(2)
         return client
 
+    def end_wait_for_header(self) -> None:
+        """Let the timeout for the header pass at once."""
+        for call in self.reactor.getDelayedCalls():
+            call.reset(0)
+
     def assert_closed(self, client: socket.socket) -> None:
         """Assert that the connection closes without data; unread bytes turn the close into a reset."""
         with contextlib.suppress(ConnectionResetError):
@@ -59,7 +64,7 @@ class ProxiedPortCase(SteppedReactorCase):
 class RequiredHeaderCase(ProxiedPortCase):
     """A port that requires a PROXY header."""
 
-    proxies = TrustedProxies(networks=LOOPBACK, timeout=0.2)
+    proxies = TrustedProxies(networks=LOOPBACK, timeout=600.0)
 
     # Covers T5 of docs/develop/test-cases.md.
     def test_server_takes_the_client_address_from_the_proxy_protocol_header(self) -> None:
@@ -92,8 +97,10 @@ class RequiredHeaderCase(ProxiedPortCase):
     def test_server_closes_a_connection_that_lacks_the_required_proxy_protocol_header(self) -> None:
         self.assert_closed(self.connect_and_send(b"\x16\x03\x01 or a1 NOOP"))
         self.assertIn("begins without a PROXY header", self.lines[0])
-        self.assert_closed(self.connect_and_send(b"PROX"))
-        self.assertIn("no PROXY header has come within 0.2 seconds", self.lines[1])
+        client = self.connect_and_send(b"PROX")
+        self.end_wait_for_header()
+        self.assert_closed(client)
+        self.assertIn("no PROXY header has come within 600 seconds", self.lines[1])
         self.assertEqual(self.more, [])
 
     def test_server_logs_nothing_if_a_client_disconnects_before_the_proxy_protocol_header(self) -> None:
@@ -143,7 +150,7 @@ class UntrustedProxyCase(ProxiedPortCase):
 class OptionalHeaderCase(ProxiedPortCase):
     """A port on which the PROXY header is optional."""
 
-    proxies = TrustedProxies(networks=LOOPBACK, is_required=False, timeout=0.2)
+    proxies = TrustedProxies(networks=LOOPBACK, is_required=False, timeout=600.0)
 
     def test_listener_loses_no_data_if_a_client_omits_the_optional_proxy_protocol_header(self) -> None:
         if self.secure:
@@ -156,6 +163,7 @@ class OptionalHeaderCase(ProxiedPortCase):
     def test_server_sends_its_greeting_even_if_an_optional_proxy_protocol_header_never_arrives(self) -> None:
         self.server.on_made = lambda server: server.transport.write(b"hello")
         client = self.connect_and_send()
+        self.end_wait_for_header()
         self.until(lambda: self.more)
         self.assertEqual(self.read(self.handshake(client) if self.secure else client, 5), b"hello")
 

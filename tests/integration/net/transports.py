@@ -23,7 +23,7 @@ from sora.net.connection_limits import TrustedProxies
 from sora.net.listeners import bind_socket, serve_socket
 from sora.net.tls import ServerCertificates, ensure_self_signed
 
-PATIENCE = 10.0
+PATIENCE = 60.0
 """Timeout in seconds; only a failing test waits this long."""
 LARGE_SIZE = 3_000_000
 """More bytes than the sockets' buffers hold when both are set to SMALL."""

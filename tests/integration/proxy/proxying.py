@@ -9,6 +9,7 @@ from twisted.internet.protocol import Factory, Protocol
 
 from sora.app.single_process import SingleProcessServer
 from sora.config.servers import PROXIES
+from sora.servers.proxy import backend_health
 from tests.integration.serving import HOST, TIMEOUT, RunningServer, ServiceTests
 
 Answer = bytes | Callable[["ScriptedServer", bytes], None]
@@ -102,6 +103,8 @@ class ProxyTests(ServiceTests):
         self, type: str, *backends: int, settings: str = "", transport: str = "lean"
     ) -> tuple[SingleProcessServer, int]:
         """Start a node that has only a proxy, with neither database nor messages; returns it and its port."""
+        # On a busy machine, the first client would be greeted without the capabilities of the backend.
+        self.patch(backend_health, "FIRST_ANSWER_TIMEOUT", TIMEOUT)
         addresses = ", ".join(f'"{HOST}:{port}"' for port in backends)
         text = f"""
 [process]

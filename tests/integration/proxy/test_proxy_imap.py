@@ -132,7 +132,7 @@ class ImapProxyTests(ProxyTests):
     async def test_imap_proxy_tries_the_next_backend_during_a_login_if_one_does_not_respond(self) -> None:
         backend = await self.backend()
         gone, _ = self.start_scripted_server(b"")
-        sora, port = await self.proxy("imap_proxy", gone, backend.ports["imap"], settings="connect_timeout = '1s'")
+        sora, port = await self.proxy("imap_proxy", gone, backend.ports["imap"], settings="connect_timeout = '5s'")
         for _ in range(4):
             await in_thread(lambda: signed_in(port).close())
         assert sora.roles.servers is not None

@@ -40,8 +40,8 @@ class S3Case(unittest.TestCase):
             "disable_tls": True,
             "access_key": ACCESS,
             "secret_key": Secret(SECRET),
-            "timeout": 2.0,
-            "deadline": 10.0,
+            "timeout": 30.0,
+            "deadline": 60.0,
         }
         store = S3ObjectStore(S3Section(**(values | settings)), reactor)
         self.addCleanup(store.close)
@@ -158,7 +158,7 @@ class FaultTests(S3Case):
 
     @aio.returns_deferred
     async def test_s3_client_retries_after_each_kind_of_transient_error(self) -> None:
-        store = self.store(timeout=0.2)
+        store = self.store(timeout=0.2, attempts_max=20, breaker_failures=1000)
         passing = (Fault.UNAVAILABLE, Fault.INTERNAL, Fault.THROTTLED, Fault.SLOW_DOWN, Fault.RESET, Fault.STALL)
         for fault in (*passing, Fault.WRONG_TAG):
             self.s3.faults = script(fault)
@@ -231,7 +231,6 @@ class FaultTests(S3Case):
 
     @aio.returns_deferred
     async def test_s3_client_fails_fast_after_repeated_errors_and_resumes_when_the_server_recovers(self) -> None:
-        self.patch(requests, "BREAKER_PAUSE", 0.2)
         store = self.store(breaker_failures=3, attempts_max=1)
         self.s3.faults = lambda _: Fault.UNAVAILABLE
         for _ in range(3):

@@ -428,9 +428,9 @@ class ConnectionTests(StoreCase):
         headers = signer.sign(await signer.credentials(), "GET", f"{endpoint}/mail/a", {}, EMPTY_PAYLOAD.sha256.hex())
         client = S3HttpClient(settings, reactor)
         self.addCleanup(client.close)
-        for octets_max, said in ((100_000, "no answer in"), (100, "larger than allowed")):
+        for octets_max, timeout, said in ((100_000, 0.3, "no answer in"), (100, 60.0, "larger than allowed")):
             self.s3.faults = script(Fault.HALF)
-            wait = client.exchange("GET", f"{endpoint}/mail/a", headers, b"", timeout=0.3, body_max=octets_max)
+            wait = client.exchange("GET", f"{endpoint}/mail/a", headers, b"", timeout=timeout, body_max=octets_max)
             self.assertIn(said, str(await self.refused(aio.start(wait), NoAnswer)))
             await self.wait_for_disconnect()
 
@@ -556,7 +556,7 @@ class ThrottlingTests(StoreCase):
         self.assertTrue(store._requests.is_resting)
 
     async def test_stalled_s3_writes_leave_connections_free_for_reads(self) -> None:
-        store = self.store(max_connections=4, timeout=10.0)
+        store = self.store(max_connections=4)
         self.s3.objects = {"a": (DATA, 0.0)}
         self.s3.faults = lambda request: Fault.STALL if request.method == b"PUT" else Fault.NONE
         waits = [store.put(f"{number}", DATA) for number in range(20)]

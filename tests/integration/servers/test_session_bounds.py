@@ -19,7 +19,7 @@ LIMITED_SERVER = """
 [servers.hasty]
 type = "imap"
 addr = "127.0.0.1:0"
-command_timeout = "1s"
+command_timeout = "5s"
 max_connections_per_user = 2
 """
 WATCHED = 20

@@ -213,6 +213,7 @@ class WebmailTests(ServiceTests):
     """A test with a server and a user of its webmail."""
 
     answers: RunningServer
+    reuses_connections = True
     tables = TABLE
     """The configuration of the server, beside what all integration tests have."""
     needs_complete_browser = False
