@@ -11,6 +11,7 @@ from sora.admin.cli import _COMMAND_LOCATIONS
 from sora.app.processes.child_starter import list_child_modules
 from sora.app.processes.fork_server import CHILD_MODULE
 from sora.config.load import parse_configuration
+from tests.long import long_test
 
 MODULES: Final = sorted(
     {place.partition(":")[0] for place in _COMMAND_LOCATIONS.values()}
@@ -83,10 +84,12 @@ class CommandImportTests(unittest.SynchronousTestCase):
         self.assertEqual([name for name, *_ in lines], MODULES, done.stderr)
         self.assertEqual([line for line in lines if len(line) > 2 or int(line[1]) > MODULES_MAX], [])
 
+    @long_test
     def test_services_of_commands_do_not_import_the_caches_and_searches_of_servers(self) -> None:
         imported = list_imported("sora.app.wiring.services")
         self.assertEqual(imported & {"sora.auth.sessions", "sora.mail.searching.searcher"}, set())
 
+    @long_test
     def test_workers_share_the_modules_of_their_services_with_the_fork_server(self) -> None:
         shared = list_imported(CHILD_MODULE, *list_child_modules(parse_configuration(""), None))
         self.assertLessEqual({"sora.app.wiring.server_services", "sora.app.processes.parsing_pool"}, shared)

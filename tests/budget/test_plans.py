@@ -17,6 +17,7 @@ from sora.core.uidset import UidSet
 from sora.storage.interfaces.model import Actor, FetchWant, FlagChange, MailboxByName, RetryCheck
 from tests.contract.mail import new_message
 from tests.integration.database import DatabaseTests, server
+from tests.long import long_test
 
 ACCOUNTS: Final = 1_000
 PER_MAILBOX: Final = 25
@@ -191,6 +192,7 @@ class PlanTests(DatabaseTests):
             "upload": upload,
         }
 
+    @long_test
     async def test_frequent_database_operations_never_scan_a_big_table_sequentially(self) -> None:
         scanning = {}
         before = await self.count_sequential_scans()

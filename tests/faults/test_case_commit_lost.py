@@ -8,6 +8,7 @@ from tests.faults.database_fault_case import DatabaseFaultCase
 from tests.faults.faulty_proxy import Direction
 from tests.faults.kill_points import STORE_FLAGS
 from tests.integration.serving import message
+from tests.long import long_test
 
 INSERT = rb"add_messages?\("
 TRANSFER = rb"copy_or_move_messages\("
@@ -48,6 +49,7 @@ class CommitLostTests(DatabaseFaultCase):
         self.assertEqual(await self.read_uids(), [1, 2, 3, 4])
 
     # Covers D5 of docs/develop/test-cases.md.
+    @long_test
     async def test_imap_append_fails_if_the_sql_insert_is_lost_on_the_way_to_the_database(self) -> None:
         await self.start_with_three_messages()
         session = await self.open_imap()
@@ -70,6 +72,7 @@ class CommitLostTests(DatabaseFaultCase):
         self.assertEqual(self.sql("SELECT count(*) FROM discarded_objects"), [(0,)])
 
     # Covers D5 of docs/develop/test-cases.md.
+    @long_test
     async def test_imap_copy_fails_and_is_not_retried_if_the_database_connection_breaks(self) -> None:
         for direction, copied in ((Direction.TO_CLIENT, 2), (Direction.TO_SERVER, 0)):
             await self.start_with_three_messages() if not hasattr(self, "answers") else None
@@ -99,6 +102,7 @@ class CommitLostTests(DatabaseFaultCase):
         self.assertEqual((session.uids, session.contradictions), ([3], []))
 
     # Covers D5 of docs/develop/test-cases.md.
+    @long_test
     async def test_imap_session_shows_the_same_flags_as_the_database_after_a_failed_store_command(self) -> None:
         await self.start_with_three_messages()
         session = await self.open_imap()
@@ -112,6 +116,7 @@ class CommitLostTests(DatabaseFaultCase):
             self.assertEqual([b"Flagged" in line for line in lines], [flagged] * 2)
 
     # Covers D5 of docs/develop/test-cases.md.
+    @long_test
     async def test_noop_tells_the_client_which_messages_are_gone_after_an_interrupted_expunge(self) -> None:
         await self.start_with_three_messages()
         session = await self.open_imap()

@@ -16,6 +16,7 @@ from tests.faults.faulty_proxy import Direction, FaultAction
 from tests.faults.standby import start_pair
 from tests.findings import iterate_findings
 from tests.integration.serving import in_thread, message
+from tests.long import long_test
 
 
 class _FutureClock:
@@ -131,6 +132,7 @@ class FailoverTests(DatabaseFaultCase):
         self.assertEqual(findings, [])
 
     # Covers P3 of docs/develop/test-cases.md.
+    @long_test
     async def test_database_failover_does_not_reuse_the_uids_of_lost_messages(self) -> None:
         ask = partial(self.primary.execute, self.settings.name)
         await self.start_server()

@@ -73,6 +73,7 @@ class MigrationTests(unittest.TestCase):
         await self.check_database()
 
     # Covers U2 of docs/develop/test-cases.md.
+    @long_test
     async def test_schema_migration_repeats_a_step_that_was_interrupted_halfway(self) -> None:
         for number, version in enumerate(VERSIONS[:MIDWAY_STEPS]):
             await self.interrupt_at(ProxyFault(FaultAction.RESET, Direction.TO_CLIENT, RECORD))

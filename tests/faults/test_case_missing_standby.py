@@ -15,6 +15,7 @@ from tests.faults.database_fault_case import DatabaseFaultCase
 from tests.faults.standby import PRIMARY_SETTINGS
 from tests.integration.database import Server
 from tests.integration.serving import in_thread, message
+from tests.long import long_test
 
 CANCEL = "SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
 
@@ -85,6 +86,7 @@ class StandbyAwayTests(DatabaseFaultCase):
         self.assertEqual(await self.read_uids(), [1])
 
     # Covers D5 of docs/develop/test-cases.md.
+    @long_test
     async def test_delivery_gets_451_while_the_standby_is_down_even_if_libpq_is_missing(self) -> None:
         self.patch(BinaryConnection, "library", None)
         await self.start_server()
@@ -92,6 +94,7 @@ class StandbyAwayTests(DatabaseFaultCase):
         self.assertEqual(await self.run_with_cancelled_wait(self.deliver(message("as text"))), 451)
 
     # Covers D5 of docs/develop/test-cases.md.
+    @long_test
     async def test_imap_answers_unavailable_to_write_commands_while_the_database_standby_is_down(self) -> None:
         await self.start_server("[storage]\nflags_wait_for_disk = true\n")
         for number in range(2):
@@ -117,6 +120,7 @@ class StandbyAwayTests(DatabaseFaultCase):
         self.require_no_standby()
         await self.check_session(session, [3, 4])
 
+    @long_test
     async def test_even_a_redundant_imap_subscribe_fails_while_the_synchronous_standby_is_down(self) -> None:
         # A server learns this from a commit that waits longer than those here.
         self.patch(DatabaseClient, "needs_standby", True)

@@ -13,6 +13,7 @@ from tests.faults.database_fault_case import DatabaseFaultCase
 from tests.faults.faulty_s3 import TEMPORARY_FAULTS, AnswerFault, RandomS3Faults, S3Fault
 from tests.integration.s3.fake_s3 import Fault
 from tests.integration.serving import message
+from tests.long import long_test
 
 QUICK = '[uploader]\nwake_interval = "0.1s"\nretry_interval = "0.1s"\nretry_max = "1s"\nlease = "1s"\n'
 NO_CACHE = "[local_cache]\nenabled = false\nmemory = 0\n"
@@ -61,6 +62,7 @@ class TemporaryFaultTests(ObjectsTests):
     """Random temporary faults."""
 
     # Covers D8 of docs/develop/test-cases.md.
+    @long_test
     async def test_bodies_survive_random_temporary_s3_faults(self) -> None:
         await self.deliver_with_faults(packs=False)
 
@@ -127,6 +129,7 @@ class TemporaryFaultTests(ObjectsTests):
         await self.assert_inbox_bodies([message(f"number {number}") for number in range(3)])
 
     # Covers D8 of docs/develop/test-cases.md.
+    @long_test
     async def test_garbage_collection_retries_objects_that_s3_failed_to_delete(self) -> None:
         await self.start_with_s3('[cleanup]\ngrace_period = "0s"\nwake_interval = "1s"\n')
         self.assertEqual(await self.deliver(message("to go")), 250)
@@ -162,6 +165,7 @@ class S3OutageTests(ObjectsTests):
         self.assertEqual((answer.status, b"[UNAVAILABLE]" in answer.text), ("NO", True), answer)
 
     # Covers U5 of docs/develop/test-cases.md.
+    @long_test
     async def test_imap_search_works_during_an_s3_outage_if_the_texts_are_in_the_database(self) -> None:
         await self.start_server(self.start_s3(), NO_CACHE, f"{SMALL}text_packs = false\n")
         for number in range(3):
@@ -206,6 +210,7 @@ class S3OutageTests(ObjectsTests):
         self.assertEqual(await self.deliver(message("large", 10_000)), 250)
 
     # Covers U5 of docs/develop/test-cases.md.
+    @long_test
     async def test_imap_fetch_fails_while_s3_is_stalled_and_succeeds_afterwards(self) -> None:
         await self.start_with_s3(stalls=True)
         self.assertEqual(await self.deliver(message("one")), 250)

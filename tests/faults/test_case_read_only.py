@@ -6,6 +6,7 @@ from tests.faults.database_fault_case import RECOVERY_TIMEOUT, DatabaseFaultCase
 from tests.faults.standby import PRIMARY_SETTINGS
 from tests.integration.database import Server
 from tests.integration.serving import in_thread, message
+from tests.long import long_test
 
 WRITES = (
     "UID STORE 1 +FLAGS (\\Flagged)",
@@ -76,6 +77,7 @@ class ReadOnlyTests(DatabaseFaultCase):
         await self.check_session(session, [*known, known[-1] + 1])
 
     # Covers P10 of docs/develop/test-cases.md.
+    @long_test
     async def test_delivery_gets_452_if_new_database_connections_default_to_read_only(self) -> None:
         await self.start_server()
         self.assertEqual(await self.deliver(message("before")), 250)
@@ -90,6 +92,7 @@ class ReadOnlyTests(DatabaseFaultCase):
         self.assertLess(await self.wait_for_delivery(message("after")), RECOVERY_TIMEOUT)
 
     # Covers P10 of docs/develop/test-cases.md.
+    @long_test
     async def test_imap_clients_can_read_mail_if_the_database_is_read_only_after_a_crash(self) -> None:
         await self.start_server()
         self.assertEqual(await self.deliver(message("before")), 250)

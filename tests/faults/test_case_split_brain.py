@@ -21,6 +21,7 @@ from tests.faults.database_fault_case import DatabaseFaultCase
 from tests.faults.standby import start_pair
 from tests.integration.database import Server
 from tests.integration.serving import in_thread, message
+from tests.long import long_test
 
 WAITING = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
 CHANGE = "UPDATE accounts SET created_at = now()"
@@ -76,6 +77,7 @@ class SplitBrainTests(DatabaseFaultCase):
         self.assertIn(": 2}", (self.state / "database-timeline").read_text())
 
     # Covers P8 of docs/develop/test-cases.md.
+    @long_test
     async def test_write_to_a_frozen_primary_database_fails_once_the_standby_is_promoted(self) -> None:
         database = await self.open_client(self.primary, self.standby)
         postmaster = int((self.primary.directory / "data/postmaster.pid").read_text().split()[0])
@@ -87,6 +89,7 @@ class SplitBrainTests(DatabaseFaultCase):
         await self.assertFailure(change, CommitUnknown)
         self.assertEqual(await database.change(f"{CHANGE} RETURNING 1"), [(1,)])
 
+    @long_test
     async def test_timeline_of_a_promoted_server_is_recorded_only_when_it_can_acknowledge(self) -> None:
         record = self.state / "database-timeline"
         await in_thread(self.standby.promote)
@@ -107,6 +110,7 @@ class SplitBrainTests(DatabaseFaultCase):
             await self.pause(0.02)
 
     # Covers P8 of docs/develop/test-cases.md.
+    @long_test
     async def test_timed_out_commit_leaves_no_lock_in_postgresql(self) -> None:
         database = await self.open_client(self.primary, silence_max=0.2)
         await in_thread(self.standby.halt)
@@ -132,6 +136,7 @@ class SplitBrainTests(DatabaseFaultCase):
         (await ConnectionOpener(settings, reactor).open()).close()
 
     # Covers P1 of docs/develop/test-cases.md.
+    @long_test
     async def test_waiting_commit_has_an_unknown_outcome_if_a_failover_disables_synchronous_replication(self) -> None:
         """The node cannot reach the new primary, and the fail-over tool is about to demote the former one."""
         database = await self.open_client(self.primary)

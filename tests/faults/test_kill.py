@@ -80,6 +80,7 @@ class KillTests(unittest.TestCase):
         )
 
     # Covers P1 of docs/develop/test-cases.md.
+    @long_test
     async def test_cutting_client_connections_at_random_leaves_all_accounts_consistent(self) -> None:
         run = self.make_run(44)
         self.addCleanup(lambda: aio.start(run.stop()))

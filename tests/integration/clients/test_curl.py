@@ -4,11 +4,13 @@ from typing import ClassVar
 
 from tests.integration.clients import corpus, oracle
 from tests.integration.clients.lab import ClientTestCase
+from tests.long import long_test
 
 UNTRUSTED = 60
 LOGIN_DENIED = 67
 
 
+@long_test
 class CurlTests(ClientTestCase):
     programs: ClassVar = ("curl",)
 

@@ -13,6 +13,7 @@ from tests.integration.clients.oracle import checked
 from tests.integration.clients.programs import run
 from tests.integration.clients.test_mbsync import CONFIGURATION, LIMIT, MARK
 from tests.integration.package_resources import share_in_package
+from tests.long import long_test
 
 DELETED_MAILBOX = '"Recently Deleted/INBOX"'
 
@@ -23,6 +24,7 @@ def get_server(stack: ExitStack) -> Lab:
     return stack.enter_context(Lab("[cleanup]\nshow_deleted = true\n"))
 
 
+@long_test
 class DeletedMailTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.lab = get_server()

@@ -7,6 +7,7 @@ from twisted.trial import unittest
 
 from tests.integration.clients import corpus, oracle
 from tests.integration.clients.lab import Account, Lab, shared_lab
+from tests.long import long_test
 
 
 class RestartTests(unittest.SynchronousTestCase):
@@ -25,6 +26,7 @@ class RestartTests(unittest.SynchronousTestCase):
         oracle.expunge(lab, account, [2, 3])
         lab.admin("check", "--config", str(lab.config))
 
+    @long_test
     def test_server_restart_leaves_delivered_and_appended_messages_unchanged(self) -> None:
         sent = corpus.messages(7)
         with Lab() as lab:

@@ -63,6 +63,7 @@ class PostfixTests(ClientTestCase):
         found = [oracle.without_trace(one.data) for one in oracle.fetch_messages(self.lab, self.account)]
         self.assertEqual(sorted(found), sorted(sent))
 
+    @long_test
     def test_postfix_gets_a_separate_lmtp_status_for_each_recipient(self) -> None:
         other = self.lab.account()
         recipients = [self.account.address, other.address.replace("@", "+detail@"), "nobody@example.org"]
@@ -77,6 +78,7 @@ class PostfixTests(ClientTestCase):
             (one,) = oracle.fetch_messages(self.lab, account)
             self.assertEqual(oracle.without_trace(one.data), corpus.message(0))
 
+    @long_test
     def test_unusual_addresses_that_postfix_accepts_are_delivered(self) -> None:
         name, _, domain = self.account.address.partition("@")
         details = ("shop.", "a..b", "two words", "a/b=c%d", "", 'a"b', "a@b", "<x>", "ü", "x" * 1_500)

@@ -14,6 +14,7 @@ from tests.integration.clients import corpus, oracle
 from tests.integration.clients.lab import Account, Lab, require_programs
 from tests.integration.clients.postfix import Postfix, default
 from tests.integration.clients.programs import free_ports
+from tests.long import long_test
 
 PROGRAMS = ("postfix", "postconf")
 LIMIT = 60.0
@@ -133,6 +134,7 @@ class SubmissionTests(unittest.SynchronousTestCase):
             refused = self.assertRaises(smtplib.SMTPRecipientsRefused, client.sendmail, "", ["no@example.org"], b"")
         self.assertEqual(refused.recipients["no@example.org"][0], 550)
 
+    @long_test
     def test_postfix_gives_temporary_errors_while_sora_is_down(self) -> None:
         ann, bob = self.ann, self.bob
         self.assertEqual(self.submit(ann, ann.address, bob.address), 250)

@@ -12,6 +12,7 @@ from sora.core.listening import TcpAddress
 from sora.jobs import certificates
 from tests.integration.net.acme_server import AcmeServer
 from tests.integration.serving import HOST, TIMEOUT, ServiceTests, in_thread
+from tests.long import long_test
 
 NAMES = ("mail.example.org", "mail.example.net")
 
@@ -51,6 +52,7 @@ class ServedCertificatesTests(ServiceTests):
         section = f'provider = "letsencrypt"\n[tls.letsencrypt]\ndirectory_url = "{self.authority.directory}"\n'
         return f'[tls]\n{section}domains = {list(names)}\n[servers.acme]\naddr = "127.0.0.1:0"\n'
 
+    @long_test
     async def test_host_added_by_a_configuration_reload_gets_an_acme_certificate(self) -> None:
         sora, _ = await self.serve(self.tables(NAMES[0]))
         self.authority.port = self.port(sora)

@@ -9,6 +9,7 @@ from typing import Any
 from sora.core import limits
 from tests.integration.proxy.proxying import Client, ProxyTests, ScriptedServer, hang_up
 from tests.integration.serving import ANNA, HOST, PASSWORD, in_thread, message
+from tests.long import long_test
 from tests.unit.net.authorities import LEAF, MIDDLE, ROOT
 
 LOGIN = f'LOGIN {ANNA} "{PASSWORD}"'.encode()
@@ -72,6 +73,7 @@ class ImapProxyTests(ProxyTests):
             self.assertEqual(tagged, [b"a", *(b"%d" % number for number in range(200)), b"x"], lines[:5])
 
     # Covers P1 of docs/develop/test-cases.md.
+    @long_test
     async def test_imap_proxy_pauses_the_backend_for_a_slow_client_and_loses_no_data(self) -> None:
         backend = await self.backend()
         sora, port = await self.proxy("imap_proxy", backend.ports["imap"])
@@ -291,6 +293,7 @@ class ImapProxyTests(ProxyTests):
         )
         client.close()
 
+    @long_test
     async def test_imap_proxy_forwards_a_large_message_with_tls_on_both_sides(self) -> None:
         backend = await self.backend()
         large = message("large", 3_000_000)

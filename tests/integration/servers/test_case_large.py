@@ -7,6 +7,7 @@ from twisted.internet.threads import deferToThread
 
 from tests.integration.serving import ANNA, HOST, PASSWORD, RunningServer, ServiceTests
 from tests.integration.turns import TurnTimer
+from tests.long import long_test
 
 MESSAGES = int(os.environ.get("SORA_LARGE_MESSAGES", "50000"))
 TURN_MAX = 0.05
@@ -71,6 +72,7 @@ class LargeMailboxTests(ServiceTests):
     timeout = 1_200
 
     # Covers L12 of docs/develop/test-cases.md.
+    @long_test
     async def test_imap_commands_on_a_huge_mailbox_do_not_block_the_event_loop(self) -> None:
         self.load_rows(FILL, {"count": MESSAGES})
         _, answers = await self.serve()

@@ -203,6 +203,7 @@ class ReadingTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_displays_a_calendar_invitation_and_previews_an_attachment(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.browser.ask("Emulation.setTimezoneOverride", timezoneId="Asia/Tokyo")
@@ -252,6 +253,7 @@ class ReadingTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_shows_offline_notice_and_recovers(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.answers.deliver(make_message("before"))
@@ -274,6 +276,7 @@ class ReadingTests(WebmailTests):
 class SlowNetworkTests(WebmailTests):
     """Answers that arrive late, or never."""
 
+    @long_test
     async def test_webmail_shows_mail_that_arrives_while_the_message_list_is_loading(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.hold_answer("Email/query")
@@ -311,6 +314,7 @@ class SlowNetworkTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_stays_signed_in_if_a_request_of_the_previous_session_gets_a_late_401(self) -> None:
         def visit(user: WebmailUser) -> None:
             jmap = write_import("jmap/connection.js")

@@ -216,6 +216,7 @@ class WebmailContactTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_shows_remote_pictures_only_if_the_sender_is_allowed_and_dmarc_did_not_fail(self) -> None:
         sender = PictureServer()
         self.addCleanup(sender.close)

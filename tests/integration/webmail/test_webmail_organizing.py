@@ -122,6 +122,7 @@ class OrganizingTests(FolderTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_returning_visitor_sees_the_inbox_after_few_requests_and_a_long_conversation_folded(self) -> None:
         def visit(user: WebmailUser) -> None:
             own = make_message("Re: Plan", more=REPLY).replace(b"Bob <bob@example.net>", ANNA.encode())
@@ -209,6 +210,7 @@ class OrganizingTests(FolderTests):
         await self.create_team()
         await self.visit(visit)
 
+    @long_test
     async def test_new_label_is_known_although_another_reading_of_the_labels_has_begun(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()

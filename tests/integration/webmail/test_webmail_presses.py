@@ -2,6 +2,7 @@
 
 from tests.integration.webmail.test_webmail import make_message
 from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser, write_import
+from tests.long import long_test
 
 PUSH_DOWN = "document.querySelector('.scroller .subject').style.height = '200px'"
 """What a picture or a frame does when it has loaded."""
@@ -12,6 +13,7 @@ WRITTEN_SUBJECT = "document.querySelector('#write-subject')?.value"
 class PressTests(WebmailTests):
     """Presses on the buttons of an open conversation."""
 
+    @long_test
     async def test_click_counts_if_its_button_moves_or_is_redrawn_but_not_if_the_pointer_leaves(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.answers.deliver(make_message("Leak"))

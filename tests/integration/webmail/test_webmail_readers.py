@@ -219,6 +219,7 @@ class ReaderTests(FolderTests):
         [calendar] = (one.get_content() for one in sent.walk() if one.get_content_type() == "text/calendar")
         self.assertLessEqual({"METHOD:REQUEST", "SEQUENCE:4", START}, set(calendar.splitlines()))
 
+    @long_test
     async def test_webmail_shows_all_of_a_calendar_and_reads_all_of_a_file_of_contacts(self) -> None:
         def make_invitation(subject: str, calendar: str, more: str = "") -> bytes:
             return make_message(subject, calendar.replace("\n", "\r\n"), more=f"Content-Type: text/calendar\r\n{more}")
@@ -308,6 +309,7 @@ class ReaderTests(FolderTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_own_answer_does_not_mark_the_invitation_of_a_colleague(self) -> None:
         boss = "boss@example.org"
 

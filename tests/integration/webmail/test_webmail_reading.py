@@ -4,6 +4,7 @@ from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from tests.integration.serving import ANNA, PASSWORD, PASSWORD_HASH
 from tests.integration.webmail.test_webmail import END_SIGN_IN, ONE, make_message
 from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser, write_import
+from tests.long import long_test
 
 OTHER = "ben@example.org"
 HTML = "Content-Type: text/html; charset=utf-8\r\n"
@@ -53,6 +54,7 @@ class SeveralTabsTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_hides_mail_in_every_tab_when_the_sign_in_is_ended(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.answers.deliver(make_message("secret subject", "secret text"))
@@ -69,6 +71,7 @@ class SeveralTabsTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_does_not_save_a_forward_that_has_changed_elsewhere(self) -> None:
         def visit(user: WebmailUser) -> None:
             field, save = "document.querySelector('[name=targets]')", "form.requestSubmit()"
@@ -87,6 +90,7 @@ class SeveralTabsTests(WebmailTests):
         await self.store.accounts.create(OTHER, PASSWORD_HASH, DEFAULT_MAILBOXES)
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_hides_mail_after_the_session_expires(self) -> None:
         def end_sign_in(user: WebmailUser) -> None:
             user.browser.run(END_SIGN_IN)
@@ -114,6 +118,7 @@ class SeveralTabsTests(WebmailTests):
         await self.visit(visit)
 
 
+@long_test
 class ReadingTests(WebmailTests):
     """What a reader sees."""
 

@@ -8,6 +8,7 @@ from tests.faults.test_case_relay import SmtpSink
 from tests.integration.webmail.test_webmail import make_message
 from tests.integration.webmail.test_webmail_writing import RELAY
 from tests.integration.webmail.webmail_user import TABLE, WebmailTests, WebmailUser, write_import
+from tests.long import long_test
 
 EXTENSIONS = ["comparator-i;unicode-casemap", "mailboxid"]
 RULES: list[dict[str, Any]] = [
@@ -86,6 +87,7 @@ class SettingsTests(WebmailTests):
         await self.until(lambda: bool(sink.taken))
         self.assertEqual(list(sink.taken), ["Auto: Meeting"])
 
+    @long_test
     async def test_webmail_converts_filter_rules_to_a_sieve_script_and_back_without_loss(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()
@@ -107,6 +109,7 @@ class SettingsTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_can_restore_an_expunged_message(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.answers.deliver(make_message("Precious"))

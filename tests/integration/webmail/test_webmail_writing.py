@@ -153,6 +153,7 @@ class WritingTests(WebmailTests):
         user.wait("!document.querySelector('.composer')")
         return message_from_bytes(self.read_all("Sent")[-1], policy=policy.default)
 
+    @long_test
     async def test_quoted_html_styles_do_not_leak_into_a_webmail_reply(self) -> None:
         pages = {
             "Attributes": '<body bgcolor="112233"><p style="color: #fff">Theirs</p>',
@@ -197,6 +198,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_keeps_all_text_and_images_when_it_forwards_a_message(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.answers.deliver(
@@ -246,6 +248,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_can_send_a_draft_that_another_client_has_expunged(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.answers.deliver(make_message("News", more="List-Unsubscribe: <mailto:leave@example.net>\r\n"))
@@ -293,6 +296,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_cancels_sending_if_the_user_clicks_send_and_then_keeps_typing(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()
@@ -313,6 +317,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_sends_a_message_only_after_its_attachments_are_uploaded(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()
@@ -340,6 +345,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_does_not_send_a_draft_that_another_client_has_already_sent(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()
@@ -359,6 +365,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_saves_the_open_draft_before_it_reopens_a_deleted_draft(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()
@@ -372,6 +379,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_does_not_replace_a_fully_typed_address_with_a_longer_suggestion(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.answers.deliver(b"From: bob@example.net.au\r\nSubject: Hello\r\n\r\nHi\r\n")
@@ -396,6 +404,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_updates_the_date_when_it_sends_an_old_draft(self) -> None:
         def visit(user: WebmailUser) -> None:
             head = "From: anna@example.org\r\nTo: bob@example.net\r\nReply-To: club@example.net\r\nSubject: Old\r\n"
@@ -430,6 +439,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_inserts_the_signature_of_the_chosen_sender_identity(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()
@@ -510,6 +520,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_user_can_write_a_plain_text_message_and_send_it_later(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.answers.deliver(make_message("Hello"))
@@ -539,6 +550,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_user_can_begin_writing_a_message_before_the_jmap_identities_have_loaded(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.hold_answer("Identity/get")
@@ -555,6 +567,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_lists_a_message_from_the_users_own_address_under_the_name_of_the_recipient(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()
@@ -567,6 +580,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_updates_signature_and_bcc_when_the_sender_is_changed(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()
