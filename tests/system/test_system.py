@@ -1,4 +1,4 @@
-"""Two short seeds of the test of the whole system. `make faults` runs long ones."""
+"""Short seeds of the test of the whole system. `make faults` runs long ones."""
 
 import importlib.util
 import shutil
@@ -12,24 +12,24 @@ from tests.integration.servers.ldap_server import SLAPD
 from tests.long import long_test
 from tests.system.run import shrink_steps
 
-STEP_COUNT = 25
-
 
 class SeedTests(unittest.SynchronousTestCase):
-    def assert_no_findings(self, seed: int) -> None:
-        """Take the first steps of a seed."""
+    def assert_no_findings(self, *seeds: str, step_count: int) -> None:
+        """Take the first steps of some seeds."""
         if not (shutil.which("cc") and SLAPD.exists() and importlib.util.find_spec("ldap")):
             raise unittest.SkipTest("needs a C compiler, slapd and python-ldap")
-        command = [sys.executable, "-m", "tests.system", str(seed), f"--steps={STEP_COUNT}", "--shrink=0"]
+        command = [sys.executable, "-m", "tests.system", *seeds, f"--steps={step_count}", "--shrink=0"]
         done = subprocess.run(command, cwd=CHECKOUT, capture_output=True, text=True, timeout=1_200, check=False)
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
 
-    def test_short_seed_with_workers_sealing_and_a_kill_finds_nothing(self) -> None:
-        self.assert_no_findings(4)
+    def test_short_seed_with_a_single_process_finds_nothing(self) -> None:
+        """It has sealing, a filter, a list and a kill."""
+        self.assert_no_findings("42", step_count=15)
 
     @long_test
-    def test_short_seed_with_two_cells_a_user_directory_and_word_indexes_finds_nothing(self) -> None:
-        self.assert_no_findings(21)
+    def test_two_short_seeds_find_nothing(self) -> None:
+        """One has workers, sealing and a kill; the other has two cells, a user directory and word indexes."""
+        self.assert_no_findings("4", "21", step_count=25)
 
 
 class ShrinkingTests(unittest.SynchronousTestCase):

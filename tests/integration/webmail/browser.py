@@ -23,14 +23,6 @@ UNUSED_FEATURES: Final = (
     *("PreloadTopChromeWebUI", "SpareRendererForSitePerProcess", "BackForwardCache"),
 )
 """Parts of Chromium's own window, which take a second of processor time, and its cache of pages that were left."""
-THRIFTY_OPTIONS: Final = (
-    "--in-process-gpu",
-    "--enable-features=NetworkServiceInProcess2",
-    "--js-flags=--no-opt --no-maglev --no-flush-bytecode --single-threaded-gc",
-    "--disable-smooth-scrolling",
-    "--force-prefers-reduced-motion",
-)
-"""Fewer processes and threads, no animations, and no optimization of scripts, which run too briefly to gain from it."""
 STORED_DATA: Final = "indexeddb,service_workers,cache_storage"
 KEYS: Final = {"Tab": 9, "Enter": 13, "Escape": 27, " ": 32, "ArrowRight": 39, "ArrowDown": 40}
 
@@ -64,7 +56,6 @@ class Browser:
             "--headless=new",
             "--no-sandbox",
             "--disable-gpu",
-            *THRIFTY_OPTIONS,
             "--disable-dev-shm-usage",
             "--disable-background-networking",
             "--disable-component-update",

@@ -303,6 +303,7 @@ class ListTests(FolderTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_user_can_accept_an_invitation_on_behalf_of_the_owner_of_a_shared_folder(self) -> None:
         def visit(user: WebmailUser) -> None:
             invitation = make_message("Fair", INVITATION, more="Content-Type: multipart/mixed; boundary=x\r\n")

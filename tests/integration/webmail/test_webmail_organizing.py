@@ -298,6 +298,7 @@ class OrganizingTests(FolderTests):
         await self.create_team()
         await self.visit(visit)
 
+    @long_test
     async def test_draft_whose_saving_was_interrupted_replaces_only_its_own_versions(self) -> None:
         def save(user: WebmailUser) -> None:
             modules = f"Promise.all([{write_import('writing/saving.js')}, {write_import('store.js')}])"
