@@ -3,6 +3,7 @@
 import contextlib
 import os
 import signal
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
@@ -13,8 +14,6 @@ from sora.storage.disk.root_access import act_in, find_last_owner
 PORT: Final = 5432
 """The port in the name of the socket that sora uses; servers that run for a conversion use other ports."""
 _PROC: Final = Path("/proc")
-_STAT_MAX: Final = 4_096
-"""Octets that are enough for the status line of a process."""
 _WORKING_TITLES: Final = (b"postgres: startup", b"postgres: checkpointer")
 """The titles of the processes that recover and that write to disk."""
 
@@ -72,35 +71,25 @@ def find_processes(data: Path) -> list[PostgresProcess]:
     if not (_PROC / "self" / "stat").exists():
         lock = read_lock(data)
         return [PostgresProcess(lock.pid, "?", 0)] if lock is not None and process_exists(lock.pid) else []
-    if not data.exists():
-        return []
-    return [process for process in _find_by_program("postgres") if _works_in(process.pid, data)]
+    return _find_by_program("postgres", data)
 
 
 def find_initdb_processes(home: Path) -> list[int]:
     """Return the initdb processes that were started in a directory."""
-    return (
-        [process.pid for process in _find_by_program("initdb") if _works_in(process.pid, home)]
-        if _PROC.is_dir()
-        else []
-    )
+    return [process.pid for process in _find_by_program("initdb", home)] if _PROC.is_dir() else []
 
 
-def _find_by_program(name: str) -> list[PostgresProcess]:
-    """Return the running processes of a program."""
-    processes = (_read_process(int(entry), name) for entry in os.listdir(_PROC) if entry.isdigit())
+def _find_by_program(name: str, directory: Path) -> list[PostgresProcess]:
+    """Return the running processes of a program that work in a directory."""
+    pids = (int(entry) for entry in os.listdir(_PROC) if entry.isdigit())
+    processes = (_read_process(pid, name) for pid in _select_working_in(pids, directory))
     return [process for process in processes if process is not None]
 
 
 def _read_process(pid: int, name: str) -> PostgresProcess | None:
     """Return a process if it runs a program of this name, else None."""
-    # Each start and stop reads this file of all processes several times, and file objects would triple the time.
     try:
-        descriptor = os.open(f"{_PROC}/{pid}/stat", os.O_RDONLY)
-        try:
-            line = os.read(descriptor, _STAT_MAX)
-        finally:
-            os.close(descriptor)
+        line = (_PROC / str(pid) / "stat").read_bytes()
     except OSError:
         return None
     called, _, rest = line.decode("utf-8", "replace").partition("(")[2].rpartition(") ")
@@ -110,21 +99,28 @@ def _read_process(pid: int, name: str) -> PostgresProcess | None:
     return PostgresProcess(pid, fields[0], int(fields[11]) + int(fields[12])) if fields[0] != "Z" else None
 
 
-def _works_in(pid: int, directory: Path) -> bool:
+def _select_working_in(pids: Iterable[int], directory: Path) -> list[int]:
+    """Return those of some processes whose working directory is the given one."""
     try:
         status = directory.stat()
-        if not os.path.samestat((_PROC / str(pid) / "cwd").stat(), status):
-            return False
     except OSError:
-        return False
+        return []
+    working = []
+    for pid in pids:
+        # Each start and stop asks this of all processes several times, and `Path` would triple the time.
+        with contextlib.suppress(OSError):
+            if os.path.samestat(os.stat(f"{_PROC}/{pid}/cwd"), status):
+                working.append(pid)
     # A link must not make root signal the PostgreSQL of another account.
-    owner = find_last_owner(directory)
-    return owner is None or owner.uid == status.st_uid
+    owner = find_last_owner(directory) if working else None
+    return working if owner is None or owner.uid == status.st_uid else []
 
 
 def is_server_of(pid: int, data: Path) -> bool:
     """Return whether a process is a PostgreSQL that works in a data directory, without searching all processes."""
-    return bool(read_process_state(pid)) and (not (_PROC / "self" / "stat").exists() or _works_in(pid, data))
+    if not read_process_state(pid):
+        return False
+    return not (_PROC / "self" / "stat").exists() or bool(_select_working_in([pid], data))
 
 
 def find_postmaster(data: Path) -> PostmasterLock | None:

@@ -399,9 +399,10 @@ class DumpLoader:
             if not keeps_numbers:
                 self._cursor.execute(_SET_KEY, (WARNINGS_KEY, json.dumps(self._list_warnings())))
             self._connection.commit()
-        # Statistics only make the first queries faster.
+        # Statistics only make the first queries faster. Without names, PostgreSQL would also analyze its catalog.
         with suppress(psycopg2.Error):
-            self._cursor.execute("ANALYZE")
+            tables = sql.SQL(", ").join(map(sql.Identifier, self._read_names(_TABLES)))
+            self._cursor.execute(sql.SQL("ANALYZE {}").format(tables))
             self._connection.commit()
 
     def _skip_numbers(self, seconds: int) -> None:
