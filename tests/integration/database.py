@@ -55,6 +55,9 @@ from sora.storage.postgres.schema.migrate import migrate_database
 settings = DatabaseSettings(socket_dir=sys.argv[1], port=int(sys.argv[2]), name=sys.argv[3], connect_timeout=60.0)
 react(lambda reactor: migrate_database(settings, reactor))
 """
+CATALOG_TABLES = """
+SELECT string_agg(relname, ', ') FROM pg_class WHERE relkind = 'r' AND relnamespace = 'pg_catalog'::regnamespace
+"""
 TERMINATE_OTHERS = """
 SELECT pg_terminate_backend(pid) FROM pg_stat_activity
  WHERE datname = current_database() AND pid <> pg_backend_pid() AND pid <> ALL (%s)
@@ -295,6 +298,8 @@ def _make_data(folder: Path) -> None:
         first.execute("postgres", f"CREATE DATABASE {TEMPLATE}")
         # In a process of its own, because this one's reactor is blocked, and the running test may have patched things.
         subprocess.run([sys.executable, "-c", MIGRATE, first.directory, str(first.port), TEMPLATE], check=True)
+        # Otherwise each copy would first have to clean up the catalog rows that the migration has left.
+        first.execute(TEMPLATE, f"VACUUM (FREEZE, ANALYZE) {first.execute(TEMPLATE, CATALOG_TABLES)[0][0]}")
         first.halt()
         subprocess.run(["cp", "-a", first.directory / "data", folder / "data"], check=True)
     finally:
@@ -313,6 +318,8 @@ def server() -> Server:
     if _server is None:
         _server = Server()
         atexit.register(_server.stop)
+        # The first connection to a database writes a cache of the catalog, which its copies then inherit.
+        _server.connect(TEMPLATE).close()
     return _server
 
 

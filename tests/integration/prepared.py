@@ -34,7 +34,7 @@ def make_state(place: Path) -> None:
         if source.name == "data":
             subprocess.run(["cp", "-a", source, target], check=True)
         elif source.name.startswith("binaries-"):
-            shutil.copytree(source, target, copy_function=os.link)
+            subprocess.run(["cp", "-al", source, target], check=True)
     shutil.copystat(home, place / home.name)
     owner = home.stat()
     os.chown(place / home.name, owner.st_uid, owner.st_gid)

@@ -18,6 +18,7 @@ from tests.contract.mail import new_message
 from tests.integration import warm
 from tests.integration.database import DatabaseTests
 from tests.integration.serving import in_thread
+from tests.long import long_test
 
 USER = "user@example.com"
 
@@ -83,6 +84,7 @@ class AdminTests(AdminCase):
         self.assertEqual(await self.admin("deliver", "--to", USER, str(file)), f"{USER}: stored\n")
         self.assertIn("1 messages", await self.admin("accounts", "list"))
 
+    @long_test
     async def test_admin_command_ignores_secrets_it_does_not_use(self) -> None:
         text = self.config.read_text().partition("[storage]")[0]
         self.config.write_text(
@@ -143,6 +145,7 @@ class AdminTests(AdminCase):
         self.config.write_text('[database]\nhosts = ["127.0.0.1"]\nport = 1\nconnect_timeout = "1s"\n')
         await self.admin("accounts", "list", code=75)
 
+    @long_test
     async def test_cli_can_set_and_show_and_clear_quotas(self) -> None:
         await self.admin("accounts", "create", "--email", USER, "--password", "pass", "--quota", "64kb")
         out = await self.admin("quota", "show", "--email", USER)
@@ -162,6 +165,7 @@ class AdminTests(AdminCase):
         await self.admin("quota", "show", code=2)
         await self.admin("quota", "set", "--email", USER, "--storage", "much", code=2)
 
+    @long_test
     async def test_cli_can_grant_and_revoke_mailbox_rights_for_accounts_and_groups(self) -> None:
         for user in (USER, "other@example.com"):
             await self.admin("accounts", "create", "--email", user, "--password", "pass")

@@ -15,6 +15,7 @@ from tests.integration import warm
 from tests.integration.servers.test_user_api import TABLE as USER_API
 from tests.integration.servers.test_user_api import Browser, Listener
 from tests.integration.serving import ANNA, HOST, ServiceTests, in_thread, message
+from tests.long import long_test
 
 ROOT = Path(__file__).resolve().parents[3]
 KEY = "your-secure-api-key-here"
@@ -72,6 +73,7 @@ class ApiTests(ServiceTests):
         for line in lines:
             self.assertTrue(await self.curl(line, place))
 
+    @long_test
     async def test_example_curl_commands_for_the_admin_api_work(self) -> None:
         if shutil.which("curl") is None:
             self.skipTest("there is no curl")
@@ -98,6 +100,7 @@ class ApiTests(ServiceTests):
         rest = await in_thread(idler.rest)
         self.assertTrue(any(line.startswith(b"* BYE") for line in rest), rest)
 
+    @long_test
     async def test_admin_api_can_close_connections_by_session_id_or_client_address(self) -> None:
         answers, place = await self.serve_api()
         base = 'curl -H "Authorization: Bearer $API_KEY" http://localhost:8080/api/v1/connections'
@@ -117,6 +120,7 @@ class ApiTests(ServiceTests):
             self.assertTrue(any(line.startswith(b"* BYE") for line in rest), rest)
         self.assertEqual((await self.curl(f"{base}/stats", place))["total_connections"], 0)
 
+    @long_test
     async def test_admin_api_lists_an_http_event_stream_as_a_connection_and_can_close_it(self) -> None:
         answers, place = await self.serve_api(USER_API)
         base = 'curl -H "Authorization: Bearer $API_KEY" http://localhost:8080/api/v1/connections'

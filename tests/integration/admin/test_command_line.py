@@ -14,6 +14,7 @@ import psycopg2
 from sora.core.listening import TcpAddress
 from tests.integration import warm
 from tests.integration.serving import ANNA, HOST, ServiceTests, in_thread, message
+from tests.long import long_test
 
 SCRIPT_COMMANDS = """\
 ./sora-admin accounts create --config config.toml --email user@example.com --password pass
@@ -61,6 +62,7 @@ class CommandLineTests(ServiceTests):
             done = await in_thread(partial(run, env={**os.environ, **environment}))
         return done.stdout, done.stderr
 
+    @long_test
     async def test_example_admin_commands_succeed_when_run_in_bash(self) -> None:
         if shutil.which("bash") is None:
             self.skipTest("there is no bash")

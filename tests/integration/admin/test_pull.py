@@ -99,6 +99,7 @@ class PullTests(PullCase):
         self.assertEqual((report.messages, report.known), (1, 0))
         self.assertEqual(await self.read_mailbox(BOB, "INBOX"), await self.read_mailbox(ANNA, "INBOX"))
 
+    @long_test
     async def test_imported_mailboxes_are_subscribed_if_the_old_imap_server_lists_no_subscriptions(self) -> None:
         def prepare() -> None:
             with self.answers.connect() as client:
@@ -139,6 +140,7 @@ class PullTests(PullCase):
             "Entwürfe/2026", [row.name for row in (await self.store.mailboxes.read_listing(self.bob)).mailboxes]
         )
 
+    @long_test
     async def test_repeated_import_from_an_imap_server_adds_no_duplicates_even_without_saved_progress(self) -> None:
         await in_thread(self.fill)
         await self.run_pull()

@@ -91,7 +91,8 @@ class CellTests(unittest.TestCase):
 
     def write_cells(self, settings: str = "") -> str:
         """Return the part of the configuration that all hosts share."""
-        text = f"[cells]\n{settings}\n" + write_database("cells.directory", self.databases["directory"])
+        text = f'[cells]\ntimeout = "60s"\n{settings}\n'
+        text += write_database("cells.directory", self.databases["directory"])
         for name, host in CELL_HOSTS.items():
             text += f'[[pool]]\nname = "{name}"\nbackends = ["{host}"]\nobjects = "{self.home / name}"\n'
             text += write_database("pool.database", self.databases[name])

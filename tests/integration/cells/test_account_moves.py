@@ -218,6 +218,7 @@ class AccountMoveTests(MoveTestCase):
         await self.assert_served_by("one")
         self.assertEqual(len(await self.one.outbox.claim(10, 60)), 1)
 
+    @long_test
     async def test_moving_an_account_also_copies_last_moment_changes(self) -> None:
         uids = await self.fill(3)
 
@@ -298,6 +299,7 @@ class AccountMoveTests(MoveTestCase):
         await self.move_with_step(SourceMarks, "leave", deliver_late, before=True)
         self.assertEqual(await self.read_uids(), [1])
 
+    @long_test
     async def test_moving_an_account_reuses_an_identical_message_body_in_the_target_database(
         self,
     ) -> None:
@@ -324,6 +326,7 @@ class AccountMoveTests(MoveTestCase):
         self.assertEqual(self.sql("one", "SELECT count(*) FROM bodies"), [(0,)])
         self.assertEqual(self.sql("two", "SELECT reason FROM holds"), [("court",)])
 
+    @long_test
     async def test_uidvalidity_keeps_increasing_after_an_account_is_moved(self) -> None:
         await self.store.mailboxes.adopt_uid_numbering(self.work, (await self.read_row()).uid_validity + 10**6, 1)
         before = (await self.read_row("Work")).uid_validity
@@ -341,6 +344,7 @@ class AccountMoveTests(MoveTestCase):
         await self.move_with_step(SourceMarks, "leave", fail_over, before=True)
         self.assertEqual([(await self.read_row()).highest_modseq], seen)
 
+    @long_test
     async def test_moving_an_account_copies_its_large_jmap_blobs_to_the_new_object_store(self) -> None:
         await (await self.cells.open_cell("one")).objects.put("account/1/ab/cd.ef", b"large")
         blob = UploadedBlob(id="U1", media_type="a/b", size=5, data=None, object_key="account/1/ab/cd.ef")
@@ -349,6 +353,7 @@ class AccountMoveTests(MoveTestCase):
         ((key,),) = self.sql("two", "SELECT object_key FROM uploaded_blobs JOIN discarded_objects USING (object_key)")
         self.assertEqual(await (await self.cells.open_cell("two")).objects.get(str(key)), b"large")
 
+    @long_test
     async def test_alias_can_be_reused_in_the_old_cell_after_a_moved_account_drops_the_alias(self) -> None:
         await self.one.accounts.add_alias(self.account, ALIAS)
         await self.move("two")
@@ -395,6 +400,7 @@ class InterruptedMoveTests(MoveTestCase):
         await self.move("two")
         await self.assert_served_by("two")
 
+    @long_test
     async def test_account_move_aborts_if_another_command_takes_control_of_the_move(self) -> None:
         async def undo() -> None:
             await (await self.make_mover("two")).undo()
@@ -433,6 +439,7 @@ class SharingMoveTests(MoveTestCase):
         lookups = await (await self.open_cells(serving=True)).reach_cell("two")
         self.assertEqual(await lookups.store.accounts.find_recipients(["nobody@example.com"]), {})
 
+    @long_test
     async def test_list_is_tied_to_its_group_but_not_to_a_later_group_of_that_name(self) -> None:
         group, grants = "$staff@example.org", self.one.grants
         await grants.create_group(group)
@@ -444,6 +451,7 @@ class SharingMoveTests(MoveTestCase):
         await self.move("two")
         self.assertEqual(await self.two.accounts.find_forward(self.account), forward)
 
+    @long_test
     async def test_moving_an_account_is_refused_if_the_cell_is_unknown_or_the_account_shares_a_mailbox(self) -> None:
         bobs_inbox = (await self.one.mailboxes.find(await self.one.accounts.create(BOB, HASH, FIRST), "INBOX")).id
         await self.one.grants.create_group("$staff@example.org")
@@ -473,6 +481,7 @@ class SharingMoveTests(MoveTestCase):
         await self.assert_fails(Impossible, moving, "shares INBOX with")
         self.assertEqual(await self.fill(1), [1])
 
+    @long_test
     async def test_domain_move_includes_an_account_that_is_created_during_the_move(self) -> None:
         grants, rows = self.one.grants, {}
         await self.fill(1)

@@ -29,6 +29,7 @@ from sora.storage.postgres.moves.marks import SourceMarks
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.base import ADDRESS, FIRST, HASH
 from tests.integration.cells.test_account_moves import BOB, DOMAIN, MoveTestCase
+from tests.long import long_test
 
 NEW, CATCH_ALL = "new@example.org", "*@example.org"
 UNKNOWN_ID = PermanentId("12345678-1234-1234-1234-123456789012")
@@ -60,7 +61,7 @@ class LookupCase(MoveTestCase):
 
     async def open_node(self) -> PostgresStore:
         """Return the store of a node of `one` that has all routes in memory."""
-        cells = await self.open_cells('refresh_interval = "1h"\ntimeout = "60s"', serving=True)
+        cells = await self.open_cells('refresh_interval = "1h"', serving=True)
         self.assertTrue(await cells.router.refresh())
         cells.stores.doubts_addresses = False
         return (await cells.open_cell("one")).store
@@ -98,6 +99,7 @@ class AccountLocationTests(LookupCase):
         await self.two.accounts.set_status(self.account, AccountStatus.DELETED)
         self.assertTrue((await self.one.accounts.locate_accounts([id]))[id].is_deleted)
 
+    @long_test
     async def test_account_cannot_be_restored_in_a_second_cell_until_its_own_has_lost_it(self) -> None:
         id = await self.read_id()
         await self.assert_fails(AccountExists, self.two.accounts.create("a@b.example", HASH, FIRST, permanent_id=id))
@@ -108,6 +110,7 @@ class AccountLocationTests(LookupCase):
         location = AccountLocation(id, "a@b.example", "two")
         self.assertEqual(await self.one.accounts.locate_accounts([id]), {id: location})
 
+    @long_test
     async def test_directory_of_an_older_program_gets_its_tables_and_is_filled_from_the_cells(self) -> None:
         id = await self.read_id()
         first_delta = (resources.files("sora.storage.postgres.cells") / "deltas" / "0001_directory.sql").read_text()
@@ -117,6 +120,7 @@ class AccountLocationTests(LookupCase):
         self.assertEqual(await self.cells.compare_cells(), [])
         self.assertEqual(await self.two.accounts.locate_address(ADDRESS), AccountLocation(id, ADDRESS, "one"))
 
+    @long_test
     async def test_job_compares_at_the_start_of_a_node_although_another_node_has_the_lease(self) -> None:
         rounds: list[Any] = []
 
@@ -151,6 +155,7 @@ class AllCellsSignInTests(LookupCase):
 
 
 class ProviderUserTests(LookupCase):
+    @long_test
     async def test_user_of_a_provider_has_one_account_in_all_cells(self) -> None:
         link = ProviderLink(LinkPurpose.SINGLE_SIGN_ON, "https://login.example.org", "1")
         await self.one.accounts.create(BOB, HASH, FIRST)
@@ -168,6 +173,7 @@ class ProviderUserTests(LookupCase):
 
 
 class LeftRowsTests(LookupCase):
+    @long_test
     async def test_former_address_of_a_moved_account_is_free_in_its_old_cell(self) -> None:
         await self.move("two")
         await self.assert_refused(self.one)
@@ -180,6 +186,7 @@ class LeftRowsTests(LookupCase):
         await self.assert_free(self.one)
         await self.assert_refused(self.two, NEW)
 
+    @long_test
     async def test_node_with_outdated_routes_serves_an_account_that_has_just_arrived(self) -> None:
         await self.move("two")
         node = await self.open_node()
@@ -199,6 +206,7 @@ class LeftRowsTests(LookupCase):
         await self.cells.compare_cells()
         await self.assert_refused(self.one)
 
+    @long_test
     async def test_account_that_was_restored_under_a_new_number_can_move_back(self) -> None:
         id = await self.read_id()
         await self.move("two")
@@ -209,6 +217,7 @@ class LeftRowsTests(LookupCase):
         await self.move("one")
         self.assertEqual(await self.read_id(), id)
 
+    @long_test
     async def test_sharing_with_a_colleague_in_another_cell_is_refused_with_the_reason(self) -> None:
         bob = await self.one.accounts.create(BOB, HASH, FIRST)
         await self.move("two", BOB)
@@ -242,6 +251,7 @@ class RestoredCopyTests(LookupCase):
         await self.move("one")
         await self.assert_served_by("one")
 
+    @long_test
     async def test_restored_copy_does_not_bring_back_an_address_that_its_account_has_given_up(self) -> None:
         await self.move("two")
         await self.rename()
@@ -268,6 +278,7 @@ class RestoredCopyTests(LookupCase):
         await self.assert_fails(AccountMoved, node.accounts.find_login_account(NEW))
         self.assertEqual(await self.cells.compare_cells(), [f"{NEW} is in one, but routed to two{REMEDY}"])
 
+    @long_test
     async def test_restored_account_is_served_again_if_its_new_cell_was_restored_too(self) -> None:
         await self.move("two")
         self.sql("two", "DELETE FROM accounts WHERE id > 0")
@@ -275,6 +286,7 @@ class RestoredCopyTests(LookupCase):
         self.assertEqual(await self.cells.compare_cells(), [])
         self.assertIsNotNone(await self.one.accounts.find_login_account(ADDRESS))
 
+    @long_test
     async def test_outdated_directory_does_not_make_a_cell_give_up_the_only_live_account(self) -> None:
         await self.move("two")
         self.sql("directory", "UPDATE accounts SET cell = 'one', expected_at = 'infinity'")
@@ -284,6 +296,7 @@ class RestoredCopyTests(LookupCase):
         self.assertEqual(await self.cells.compare_cells(), [])
         await self.assert_served_by("two")
 
+    @long_test
     async def test_directory_that_is_filled_after_a_restore_prefers_the_account_that_has_its_address(self) -> None:
         id = await self.read_id()
         await self.move("two")
@@ -293,6 +306,7 @@ class RestoredCopyTests(LookupCase):
         self.assertEqual(await self.cells.compare_cells(), [f"{ADDRESS} is in one, but routed to two{REMEDY}"])
         self.assertEqual((await self.cells.directory.locate_accounts([id]))[id].cell, "two")
 
+    @long_test
     async def test_new_directory_reports_an_account_in_two_cells_and_gives_up_neither(self) -> None:
         await self.move("two")
         self.restore_copies()

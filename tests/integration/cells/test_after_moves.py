@@ -30,6 +30,7 @@ CATCH_ALL, OLD, UNKNOWN = "*@example.org", "old@example.org", "nobody@example.or
 
 
 class FiguresAfterMoveTests(MoveTestCase):
+    @long_test
     async def test_moving_a_domain_to_another_cell_preserves_its_quota_usage(self) -> None:
         await self.fill(2)
         before = await self.one.quotas.set_domain_limits(DOMAIN, QuotaLimits(messages=10))
@@ -40,6 +41,7 @@ class FiguresAfterMoveTests(MoveTestCase):
 
 
 class StayingAccountTests(MoveTestCase):
+    @long_test
     async def test_domain_can_be_moved_to_a_cell_that_already_has_some_of_its_accounts(self) -> None:
         await place_domain(self.cells, DOMAIN, "two")
         await self.two.accounts.create(BOB, HASH, FIRST)
@@ -48,6 +50,7 @@ class StayingAccountTests(MoveTestCase):
         self.assertEqual((await self.move("two", DOMAIN)).accounts, 1)
         self.assertEqual([await self.cells.directory.find_reservation(name) for name in (ADDRESS, BOB)], ["two", "two"])
 
+    @long_test
     async def test_cell_that_was_restored_to_before_a_domain_returned_takes_new_accounts_after_a_sync(self) -> None:
         await self.move("two", DOMAIN)
         # The restored database lacks what `cells place` has changed in it.
@@ -83,6 +86,7 @@ class StayingAccountTests(MoveTestCase):
 
 
 class MovedMemberTests(MoveTestCase):
+    @long_test
     async def test_two_accounts_still_forward_to_each_other_after_one_moves_to_another_cell(self) -> None:
         bob = await self.one.accounts.create(BOB, HASH, FIRST)
         for owner, member in ((bob, ADDRESS), (self.account, BOB)):
@@ -111,6 +115,7 @@ class DomainRuleTests(MoveTestCase):
         await self.two.second_factors.set_required("new.example", is_required=True)
         self.assertEqual(await self.cells.router.find_cell("new.example"), "two")
 
+    @long_test
     async def test_move_keeps_the_link_with_a_provider_the_generation_and_main_passwords_off(self) -> None:
         await self.one.single_sign_on.set_passwordless(DOMAIN, is_passwordless=True)
         await self.one.accounts.disconnect((await self.one.accounts.read_account(ADDRESS)).id)
@@ -122,6 +127,7 @@ class DomainRuleTests(MoveTestCase):
         self.assertEqual(after.sign_ins_ended_at, before.sign_ins_ended_at)
         self.assertTrue(after.credentials[0].is_turned_off)
 
+    @long_test
     async def test_moving_a_domain_to_another_cell_and_back_keeps_the_second_factor_mandatory(self) -> None:
         await self.one.second_factors.set_required(DOMAIN, is_required=True)
         await self.move("two", DOMAIN)
@@ -132,6 +138,7 @@ class DomainRuleTests(MoveTestCase):
 
 
 class PurgedDomainTests(MoveTestCase):
+    @long_test
     async def test_left_rows_keep_a_domain_only_while_their_account_has_its_address(self) -> None:
         alias, domains = "alice@b.example", (DOMAIN, "b.example")
 
@@ -152,6 +159,7 @@ class PurgedDomainTests(MoveTestCase):
 class AbandonedMoveTests(MoveTestCase):
     timeout = 300
 
+    @long_test
     async def test_interrupted_account_move_is_cleaned_up_once_the_cell_directory_drops_the_entry(self) -> None:
         await self.fill(1)
         for owner, step, cell in ((TargetMarks, "mark_arriving", "one"), (SourceMarks, "leave", "two")):

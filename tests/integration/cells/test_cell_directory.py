@@ -24,6 +24,7 @@ from sora.storage.postgres.cells.own_cell import OwnCell
 from tests.integration import warm
 from tests.integration.cells.cells import CellTests
 from tests.integration.serving import in_thread
+from tests.long import long_test
 
 INBOX = [NewMailbox("INBOX")]
 
@@ -34,7 +35,7 @@ class DirectoryTests(CellTests):
 
     async def open_following(self, settings: str = "") -> CellMaintenance:
         """Return the cells of a server that has loaded the routes, and reads changes only when it is asked to."""
-        cells = await self.open_cells(f'refresh_interval = "1h"\ntimeout = "60s"\n{settings}', serving=True)
+        cells = await self.open_cells(f'refresh_interval = "1h"\n{settings}', serving=True)
         while not cells.router.cached_count:
             await aio.sleep(get_reactor(), 0.01)
         return cells
@@ -88,6 +89,7 @@ class CellCommandTests(DirectoryTests):
         done = await in_thread(partial(warm.run, "sora-admin", *words, "--config", str(config), expect=code))
         return str(done.stdout)
 
+    @long_test
     @returns_deferred
     async def test_cli_creates_an_account_in_the_cell_that_is_assigned_to_its_domain(self) -> None:
         await self.admin("cells", "init", "one")
@@ -168,6 +170,7 @@ class CellPlacementTests(DirectoryTests):
         self.assertEqual(await find_cells(), ["one", "one", "one", None])
         self.assertEqual((await router.find_serving_cell(names[3]), router.cached_count), ("one", 3))
 
+    @long_test
     @returns_deferred
     async def test_cache_of_the_cell_directory_stays_within_its_size_limit(self) -> None:
         await self.create("two", *(f"ben@d{number}.example" for number in range(8)))
@@ -195,6 +198,7 @@ class CellPlacementTests(DirectoryTests):
         found = [await router.find_cell(name) for name in ("ann@a.example", "ben@a.example", "gone.example")]
         self.assertEqual(found, ["one", "two", None])
 
+    @long_test
     @returns_deferred
     async def test_adding_a_cell_again_releases_its_expired_address_reservations(self) -> None:
         await self.create("one", "ann@a.example")
@@ -205,6 +209,7 @@ class CellPlacementTests(DirectoryTests):
         listed = await self.cells.directory.list_addresses("one", after="", limit=10)
         self.assertEqual(listed, ["ann@a.example", "new@a.example"])
 
+    @long_test
     @returns_deferred
     async def test_quota_usage_of_a_domain_is_summed_over_all_database_cells(self) -> None:
         await self.create("one", "ann@a.example")

@@ -32,7 +32,7 @@ _PROXIES = {
 }
 _LOOKUPS = ("socketmap", "policy", "dovecot_auth")
 _API_KEY = "key-of-the-test"
-_CELL_SETTINGS = 'refresh_interval = "1h"\ntimeout = "60s"'
+_CELL_SETTINGS = 'refresh_interval = "1h"'
 """Routes change only when a refusal makes a process ask, so that each test meets outdated ones."""
 
 
@@ -163,6 +163,7 @@ class CellRoutingTests(CellTests):
             self.assertEqual(await in_thread(self.deliver, ANN), [250])
             self.assertEqual((await in_thread(request, client, "GET", "/.well-known/jmap", None, headers))[0], 200)
 
+    @long_test
     @returns_deferred
     async def test_one_node_serves_all_cells_for_postfix_lookups_and_for_admin_requests(self) -> None:
         await in_thread(self.ask_as_postfix)
@@ -211,6 +212,7 @@ class CellRoutingTests(CellTests):
         await in_thread(self.call_api, "DELETE", f"/accounts/{other}")
         self.assertEqual((await in_thread(self.call_api, "PATCH", f"/profiles/{ANN}", {"aliases": [other]}))[0], 200)
 
+    @long_test
     @returns_deferred
     async def test_addresses_of_a_deleted_account_can_become_aliases_in_the_cell_that_it_has_left(self) -> None:
         gone, alias = "gone@a.example", "alias@a.example"
@@ -243,6 +245,7 @@ class CellRoutingTests(CellTests):
         _, forward = await in_thread(self.call_api, "GET", f"/forwards/{info}")
         self.assertEqual((forward["targets"], forward["missing"]), ([BEN, newest], []))
 
+    @long_test
     @returns_deferred
     async def test_outage_of_one_cell_defers_mail_only_for_the_recipients_in_that_cell(self) -> None:
         self.assertEqual(await in_thread(self.deliver, ANN, BEN), [250, 250])

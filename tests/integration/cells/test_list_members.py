@@ -21,6 +21,7 @@ from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.postgres.cells import hand_overs
 from tests.contract.base import ADDRESS, FIRST, HASH
 from tests.integration.cells.test_account_moves import BOB, DOMAIN, MoveTestCase
+from tests.long import long_test
 
 INFO, NEW, GROUP = f"info@{DOMAIN}", f"new@{DOMAIN}", f"$team@{DOMAIN}"
 MAIL = b"From: zoe@example.net\r\nSubject: Lunch?\r\n\r\ntext\r\n"
@@ -114,6 +115,7 @@ class ListMemberTests(MoveTestCase):
                     await store.outbox.delete([mail.id])
             await self.answer_offers()
 
+    @long_test
     async def test_copy_for_a_given_up_address_of_another_cell_waits_alone_and_follows_the_address(self) -> None:
         heir, member = NEW, "carl@two.example"
         await self.move("two")
@@ -134,6 +136,7 @@ class ListMemberTests(MoveTestCase):
         await self.try_queued()
         self.assertEqual([await self.count(address) for address in (ADDRESS, member, heir)], [0, 1, 1])
 
+    @long_test
     async def test_full_member_of_a_group_in_another_cell_gets_its_copy_from_that_cells_queue(self) -> None:
         await self.one.grants.create_group(GROUP)
         group = ForwardTarget(GROUP, await self.one.grants.read_group_id(GROUP))
@@ -184,6 +187,7 @@ class ListMemberTests(MoveTestCase):
         await self.send_queued("one")
         self.assertEqual([await self.count(address) for address in (BOB, NEW)], [1, 0])
 
+    @long_test
     async def test_address_of_a_catch_all_in_another_cell_needs_no_relay(self) -> None:
         await self.make_list(ForwardTarget("any@two.example"))
         await self.two.accounts.create("eve@two.example", HASH, FIRST, aliases=["*@two.example"])
@@ -191,6 +195,7 @@ class ListMemberTests(MoveTestCase):
         await self.send_queued("one")
         self.assertEqual(await self.count("eve@two.example"), 1)
 
+    @long_test
     async def test_loop_through_two_cells_ends_in_the_last_account(self) -> None:
         await self.make_list(await self.find_target())
         await self.one.accounts.set_forward(self.account, ForwardRow(targets=(await self.find_target(INFO),)))

@@ -58,6 +58,7 @@ class SealedMoveTests(MoveTestCase):
         self.assertEqual([key for key, (data, _) in stored.items() if b"\x89sora-S1" not in data], [])
 
 
+@long_test
 class MoveDetailTests(MoveTestCase):
     async def test_attachments_are_read_again_in_the_cell_that_an_account_moves_to(self) -> None:
         self.store = self.one
@@ -89,7 +90,6 @@ class MoveDetailTests(MoveTestCase):
             listener.poll()
         self.assertEqual(len(await self.two.push_subscriptions.claim_due([self.account], limit=9, lease=60)), 1)
 
-    @long_test
     async def test_sender_checks_and_the_rate_limit_still_apply_after_an_account_moves_to_another_cell(self) -> None:
         await self.one.accounts.add_alias(self.account, ALIAS)
         await self.one.accounts.create(BOB, HASH, FIRST)
@@ -108,7 +108,6 @@ class MoveDetailTests(MoveTestCase):
         self.assertEqual(await send(ADDRESS, ALIAS), "example.net")
         await self.assert_fails(LimitReached, send(ADDRESS, ADDRESS))
 
-    @long_test
     async def test_moving_a_domain_to_another_cell_also_moves_its_groups(self) -> None:
         await self.one.accounts.create(BOB, HASH, FIRST)
         await self.move("two", BOB)

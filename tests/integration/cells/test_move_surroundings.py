@@ -78,6 +78,7 @@ class MoveSurroundingTests(CellTests):
             self.assertIn(b"* BYE your mail is on another server", await in_thread(ann.readline))
         self.assertEqual((await in_thread(ben.noop))[0], "OK")
 
+    @long_test
     @returns_deferred
     async def test_node_disconnects_a_user_whose_account_was_moved_to_another_cell(self) -> None:
         self.patch(memory_tuning, "freeze_objects", lambda: None)
@@ -108,6 +109,7 @@ class MoveSurroundingTests(CellTests):
         accounts = (await self.cells.open_cell("one")).store.accounts
         self.assertEqual(await accounts.find_absent_accounts([present, collected]), {collected})
 
+    @long_test
     @returns_deferred
     async def test_moving_an_account_works_even_if_the_target_database_has_a_different_datestyle(self) -> None:
         account = await self.create_account(ANN)
@@ -122,6 +124,7 @@ class MoveSurroundingTests(CellTests):
         await self.move_ann()
         self.assertEqual(self.sql("two", "SELECT encode(value, 'hex') FROM annotations"), [("00ff41",)])
 
+    @long_test
     @returns_deferred
     async def test_uidvalidity_keeps_increasing_after_an_account_is_moved(self) -> None:
         account = await self.create_account(ANN)
@@ -131,6 +134,7 @@ class MoveSurroundingTests(CellTests):
         new = f"INSERT INTO mailboxes (account_id, name) VALUES ({account}, 'Again') RETURNING uid_validity"  # noqa: S608  an id
         self.assertGreater(self.sql("two", new), [(forgotten,)])
 
+    @long_test
     @returns_deferred
     async def test_resumed_account_move_writes_to_both_cells_before_updating_the_cell_directory(self) -> None:
         await self.create_account(ANN)

@@ -24,6 +24,7 @@ from sora.storage.postgres.moves.marks import SourceMarks, TargetMarks
 from tests.contract.base import ADDRESS, FIRST, HASH
 from tests.integration.cells.test_account_moves import ALIAS, BOB, DOMAIN
 from tests.integration.cells.test_address_lookup import NEW, LookupCase
+from tests.long import long_test
 
 TEAM = "$team@example.org"
 PHONE = NewFactor(id="phone", kind=FactorKind("totp"), name="Phone", data="sealed", moment=0)
@@ -69,6 +70,7 @@ class SilentCommandTests(RestoredCellCase):
         await self.cells.directory.place("one", domains=["late.example"], move=record.id)
         self.assertIsNone(await self.cells.directory.find_placement("late.example"))
 
+    @long_test
     async def test_job_undoes_a_move_whose_command_died_while_it_copied_only_after_the_timeout(self) -> None:
         await self.kill_after(TargetMarks, "mark_arriving")
         await self.run_job(60)
@@ -81,6 +83,7 @@ class SilentCommandTests(RestoredCellCase):
         self.assertEqual((self.list_marks("one"), self.list_marks("two")), ([], [("discarded", False)]))
         await self.assert_fails(Impossible, late_command.move(), "has ended it")
 
+    @long_test
     async def test_copy_from_a_backup_that_was_made_during_the_move_is_never_served(self) -> None:
         await self.fill(1)
         await self.kill_after(SourceMarks, "leave")
@@ -119,6 +122,7 @@ class LostAccountTests(RestoredCellCase):
         await self.move("two", DOMAIN)
         await self.assert_served_by("two")
 
+    @long_test
     async def test_deleted_account_stays_gone_and_a_revived_one_loses_an_alias_that_another_has(self) -> None:
         bob = await self.one.accounts.create(BOB, HASH, FIRST)
         await self.one.accounts.add_alias(self.account, ALIAS)
@@ -131,6 +135,7 @@ class LostAccountTests(RestoredCellCase):
         self.assertEqual(await self.cells.directory.find_reservation(ALIAS), "two")
         self.assertEqual(list((await self.one.accounts.read_account(ADDRESS)).aliases), [])
 
+    @long_test
     async def test_account_returns_although_it_was_deleted_and_undeleted_during_an_earlier_stay(self) -> None:
         await self.move("two")
         for status in (AccountStatus.DELETED, AccountStatus.ACTIVE):
@@ -174,6 +179,7 @@ class LostAccountTests(RestoredCellCase):
         self.note_restore("one")
         return await self.cells.recover_accounts(on_suspension)
 
+    @long_test
     async def test_account_that_was_deleted_after_its_return_is_not_served_from_the_rows_that_it_once_left(
         self,
     ) -> None:
@@ -182,12 +188,15 @@ class LostAccountTests(RestoredCellCase):
         self.assertEqual(await self.restore_left_rows(move), LostAccounts({}, {}))
         self.assertEqual(self.list_marks("one"), [("left", True)])
 
+    @long_test
     async def test_restored_copy_from_after_a_move_is_served_instead_of_the_rows_that_this_move_has_left(self) -> None:
         self.assertEqual(await self.restore_source_and_lose_target(0), LostAccounts({ADDRESS: "two"}, {}))
 
+    @long_test
     async def test_rows_that_a_move_has_left_are_served_instead_of_a_copy_from_an_earlier_backup(self) -> None:
         self.assertEqual(await self.restore_source_and_lose_target(3_600), LostAccounts({ADDRESS: "one"}, {}))
 
+    @long_test
     async def test_copy_with_a_former_password_is_suspended_if_both_cells_are_restored_before_a_comparison(
         self,
     ) -> None:
@@ -234,12 +243,14 @@ class LostAccountTests(RestoredCellCase):
             f"{ENDED_PASSWORD} and of its addresses (last: {ADDRESS})", "new@two.example"
         )
 
+    @long_test
     async def test_restored_copy_with_an_address_that_the_account_has_given_up_is_suspended(self) -> None:
         await self.move_away_and_back()
         await self.rename()
         await self.restore_copy_of_lost_account()
         await self.assert_copy_returns_suspended(f" and of its addresses (last: {NEW})", ADDRESS)
 
+    @long_test
     async def test_copy_that_lacks_only_a_later_alias_stays_active(self) -> None:
         await self.move_away_and_back()
         await self.one.accounts.add_alias(self.account, ALIAS)
@@ -247,6 +258,7 @@ class LostAccountTests(RestoredCellCase):
         await self.cells.recover_accounts(self.fail)
         self.assertIs((await self.two.accounts.read_account(ADDRESS)).status, AccountStatus.ACTIVE)
 
+    @long_test
     async def test_copy_that_is_deleted_in_its_backup_is_reported_and_gets_a_new_grace_period(self) -> None:
         await self.move_away_and_back()
         await self.restore_copy_of_lost_account()
@@ -258,16 +270,19 @@ class LostAccountTests(RestoredCellCase):
         kept = "SELECT status, deleted_at > now() - interval '1 day' FROM accounts WHERE id > 0"
         self.assertEqual(self.sql("two", kept), [("deleted", True)])
 
+    @long_test
     async def test_restored_copy_is_suspended_if_the_directory_does_not_know_its_access(self) -> None:
         await self.restore_copy_with_former_password()
         self.sql("directory", "UPDATE accounts SET access = NULL")
         await self.assert_copy_returns_suspended("")
 
+    @long_test
     async def test_former_password_of_a_copy_that_was_suspended_in_its_backup_is_reported(self) -> None:
         await self.restore_copy_with_former_password()
         self.sql("two", "UPDATE accounts SET status = 'suspended' WHERE id > 0")
         await self.assert_copy_returns_suspended(ENDED_PASSWORD)
 
+    @long_test
     async def test_access_that_was_withdrawn_after_the_move_does_not_return(self) -> None:
         names = ("factor", "kept", "link", "password", "revoked", "rights", "status")
         ids = {name: await self.one.accounts.create(f"{name}@{DOMAIN}", HASH, FIRST) for name in names}
@@ -292,12 +307,14 @@ class LostAccountTests(RestoredCellCase):
         closed = [name for name in names if await self.one.credentials.find_main_hash(ids[name]) is None]
         self.assertEqual(closed, ["password", "revoked"])
 
+    @long_test
     async def test_account_that_the_directory_has_forgotten_too_returns_suspended(self) -> None:
         await self.move("two")
         self.lose_accounts()
         self.sql("directory", "UPDATE accounts SET access = NULL")
         self.assertEqual((await self.cells.recover_accounts()).suspended, (ADDRESS,))
 
+    @long_test
     async def test_renamed_account_returns_under_its_last_address_and_leaves_the_former_one_to_its_holder(self) -> None:
         await self.one.accounts.create(BOB, HASH, FIRST)
         await self.fill(1)
@@ -311,6 +328,7 @@ class LostAccountTests(RestoredCellCase):
         self.assertEqual((row.permanent_id, row.messages, list(row.aliases)), (id, 1, []))
         self.assertEqual((await self.one.accounts.read_account(ADDRESS)).messages, 0)
 
+    @long_test
     async def test_account_that_is_being_restored_from_a_backup_is_not_revived(self) -> None:
         id = await self.read_id()
         await self.kill_after(AccountMover, "_switch_cells")
@@ -319,6 +337,7 @@ class LostAccountTests(RestoredCellCase):
         await self.cells.directory.claim_account("two", id, ADDRESS)
         self.assertEqual(await self.cells.recover_accounts(), LostAccounts({}, {ADDRESS: "one"}))
 
+    @long_test
     async def test_source_takes_an_account_from_a_backup_only_after_the_target_has_purged_it(self) -> None:
         id = await self.read_id()
         await self.move("two")
@@ -358,6 +377,7 @@ class RestoredSourceTests(RestoredCellCase):
         self.assertIsNotNone(await self.one.accounts.find_login_account(BOB))
         await self.assert_fails(AccountMoved, self.one.accounts.find_recipients([ADDRESS]))
 
+    @long_test
     async def test_cell_whose_files_were_restored_keeps_the_addresses_of_lost_accounts(self) -> None:
         await self.move("two", DOMAIN)
         self.sql("two", "DELETE FROM accounts WHERE id > 0")
@@ -369,6 +389,7 @@ class RestoredSourceTests(RestoredCellCase):
         self.assertEqual(await self.cells.recover_accounts(), LostAccounts({ADDRESS: "one"}, {}))
         self.assertTrue(await OwnCell(self.two.database).is_compared())
 
+    @long_test
     async def test_event_from_before_a_move_to_a_cell_with_lower_ids_runs_first(self) -> None:
         add = "INSERT INTO mailbox_events (mailbox_id, script, cause, who, runs, changed) SELECT id, '{}', 'APPEND', "
         add += "'', ARRAY[1, 1], '' FROM mailboxes WHERE name = 'INBOX'"
@@ -378,6 +399,7 @@ class RestoredSourceTests(RestoredCellCase):
         self.sql("one", add.format("second"))
         self.assertEqual([event.script for event in await self.one.mailbox_events.claim(9, 60)], ["first"])
 
+    @long_test
     async def test_connections_of_the_nodes_of_other_cells_do_not_count_against_a_restore(self) -> None:
         settings = (await self.cells.open_cell("one")).database
         before = read_facts(settings).connections

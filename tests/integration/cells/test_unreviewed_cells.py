@@ -21,6 +21,7 @@ from sora.servers.admin_api.forwards import set_forward
 from tests.contract.base import ADDRESS, FIRST, HASH
 from tests.integration.cells.test_settled_moves import RestoredCellCase
 from tests.integration.recovery.installation import RESTART_POSTGRESQL
+from tests.long import long_test
 
 EVE = "eve@two.example"
 
@@ -69,6 +70,7 @@ class UnreviewedCellTests(RestoredCellCase):
         await self.cells.check_cells_for_set_back()
         await self.assert_open()
 
+    @long_test
     async def test_restore_that_ends_no_connection_holds_them_until_it_has_ended(self) -> None:
         await self.start_node()
         await self.assert_open()
@@ -92,6 +94,7 @@ class UnreviewedCellTests(RestoredCellCase):
         await JournalFence(self.two, objects, needs_journal=False).check()
         await self.assert_open()
 
+    @long_test
     async def test_command_adds_no_member_from_such_a_cell_whether_it_selects_the_cell_or_not(self) -> None:
         await self.two.accounts.create(EVE, HASH, FIRST)
         await self.restart_postgresql()
@@ -105,6 +108,7 @@ class UnreviewedCellTests(RestoredCellCase):
             api = make_local_caller(chosen, storage, aio.get_reactor())
             await self.assert_fails(AddressPassesOn, api(set_forward, email="all@two.example", targets=[EVE]), text)
 
+    @long_test
     async def test_doctor_names_the_cell(self) -> None:
         await self.restart_postgresql()
         service = mock.Mock(

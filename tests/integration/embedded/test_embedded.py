@@ -59,6 +59,7 @@ class EmbeddedTests(StateTests):
         self.assertEqual(await deferToThread(ask, at, "SELECT current_setting('shared_buffers')"), [("20MB",)])
         await second.stop()
 
+    @long_test
     def test_embedded_postgres_keeps_its_data_path_when_the_working_directory_changes(self) -> "Deferred[None]":
         return run(self._check_relative_path())
 
@@ -134,6 +135,7 @@ class EmbeddedTests(StateTests):
             await self.server().start()
         self.assertIn("made by PostgreSQL 9", str(caught.exception))
 
+    @long_test
     def test_embedded_postgres_is_restarted_after_an_unexpected_exit(self) -> "Deferred[None]":
         return run(self._unexpected_end())
 
@@ -149,6 +151,7 @@ class EmbeddedTests(StateTests):
         self.assertEqual(await deferToThread(ask, at, "SELECT 1"), [(1,)])
         await server.stop()
 
+    @long_test
     def test_embedded_postgres_puts_its_socket_elsewhere_if_the_state_directory_path_is_too_long(
         self,
     ) -> "Deferred[None]":
@@ -191,6 +194,7 @@ class EmbeddedTests(StateTests):
         self.assertEqual(await deferToThread(ask, at, "SELECT number FROM kept"), [(9,)])
         await server.stop()
 
+    @long_test
     def test_postgres_binaries_are_copied_if_the_postgres_user_cannot_access_them(self) -> "Deferred[None]":
         return run(self._check_copied_binaries())
 

@@ -67,6 +67,7 @@ class KillTests(StateTests):
         self.assertTrue(cluster.is_recovering(self.data()))
         return lock
 
+    @long_test
     def test_embedded_postgres_is_restarted_if_crash_recovery_hangs(self) -> Any:
         return run(self._check_interrupted_recovery())
 
@@ -88,6 +89,7 @@ class KillTests(StateTests):
         self.assertIsNone(server._child)
         self.assertEqual(cluster.read_lock(self.data()), lock)
 
+    @long_test
     def test_embedded_postgres_can_be_stopped_immediately_during_crash_recovery(self) -> Any:
         return run(self._check_immediate_stop())
 
@@ -97,6 +99,7 @@ class KillTests(StateTests):
         self.assertEqual(cluster.find_processes(self.data()), [])
         await self.start_and_check()
 
+    @long_test
     def test_embedded_postgres_starts_despite_leftover_children_of_a_killed_postmaster(self) -> Any:
         return run(self._check_orphaned_children())
 
@@ -123,6 +126,7 @@ class KillTests(StateTests):
         await server.stop()
         self.assertEqual(cluster.find_processes(self.data()), [])
 
+    @long_test
     def test_embedded_postgres_repeats_an_interrupted_initdb(self) -> Any:
         return run(self._check_interrupted_initdb())
 
@@ -162,6 +166,7 @@ class KillTests(StateTests):
 class CopyTests(StateTests):
     """A state directory that was copied or belongs to another user."""
 
+    @long_test
     def test_embedded_postgres_starts_despite_a_stale_pid_file_and_missing_empty_directories(self) -> Any:
         return run(self._check_copy())
 
@@ -183,6 +188,7 @@ class CopyTests(StateTests):
         self.assertIsNotNone(cluster.find_postmaster(self.data()))
         await original.stop()
 
+    @long_test
     def test_server_started_as_root_runs_postgres_as_the_owner_of_the_state_directory(self) -> Any:
         return run(self._check_state_owner())
 
@@ -223,6 +229,7 @@ class CopyTests(StateTests):
         self.assertTrue(uses)
         self.assertEqual([use for use in uses if use[0] != NOBODY], [])
 
+    @long_test
     def test_unprivileged_server_refuses_a_root_owned_state_directory(self) -> Any:
         return run(self._check_state_owned_by_root())
 
@@ -304,6 +311,7 @@ class LockTests(StateTests):
         await other.stop()
         self.assertEqual(ask(at, "SELECT number FROM kept"), [(7,)])
 
+    @long_test
     def test_owner_of_the_state_directory_can_replace_a_lock_file_left_by_root(self) -> Any:
         return run(self._foreign_lock())
 

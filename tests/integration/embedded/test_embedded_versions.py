@@ -85,6 +85,7 @@ class MoveTests(VersionTests):
         self.patch(shutil, "disk_usage", lambda _: usage)
         await self.start_new_version()
 
+    @long_test
     def test_admin_command_never_upgrades_embedded_postgres(self) -> Any:
         return run(self._command())
 
@@ -118,6 +119,7 @@ class ProgramsTests(StateTests):
                 program.chmod(0o755)
         return target / "pginstall" / "bin"
 
+    @long_test
     def test_embedded_postgres_binaries_survive_package_upgrades(self) -> Any:
         return run(self._copy())
 
@@ -139,6 +141,7 @@ class ProgramsTests(StateTests):
         self.patch(programs, "NEWEST_MAJOR", made_by)
         await self.start_and_check()
 
+    @long_test
     def test_error_for_missing_postgres_binaries_shows_the_install_command(self) -> Any:
         return run(self._check_missing_binaries())
 

@@ -23,6 +23,7 @@ from tests.contract.mail import message, new_message
 from tests.findings import iterate_findings
 from tests.integration.database import PORT, UNPRIVILEGED, Server
 from tests.integration.s3 import s3_server
+from tests.long import long_test
 
 TWO_DAYS = 2 * 86_400
 
@@ -93,6 +94,7 @@ class PointInTimeTests(unittest.TestCase):
         ]
 
     # Covers D14 of docs/develop/test-cases.md.
+    @long_test
     async def test_s3_versioning_can_bring_back_a_deleted_body_after_a_point_in_time_recovery(self) -> None:
         directory = Path(tempfile.mkdtemp(prefix="sora-test-archive-"))
         self.addCleanup(shutil.rmtree, directory)

@@ -18,6 +18,7 @@ from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import new_body
 from tests.integration.database import server
 from tests.integration.postgres.test_postgres_migrate import RELEASED, RELEASED_FUNCTIONS
+from tests.long import long_test
 from tests.memory_objects import MemoryObjects
 
 MAIL = (
@@ -65,6 +66,7 @@ class FirstReleaseTests(unittest.TestCase):
         }
         self.assertEqual(self.sql(INSERT, stored), [("inserted",)])
 
+    @long_test
     async def test_reparsing_after_an_upgrade_from_the_first_release_keeps_uids_and_modseqs(self) -> None:
         self.sql(migrate.CREATE_VERSIONS)
         for delta in migrate.load_deltas()[:RELEASED]:

@@ -12,6 +12,7 @@ from sora.storage.postgres.store import PostgresStore
 from tests.contract.descriptions import OLD
 from tests.contract.mail import make_test_description, message, new_body, new_message
 from tests.integration.database import DatabaseTests
+from tests.long import long_test
 
 COUNT = 2 * UIDS_IN_PAGE + 9
 ADDRESS_KEYS = (SortKey.FROM, SortKey.TO, SortKey.CC, SortKey.DISPLAYFROM, SortKey.DISPLAYTO)
@@ -75,6 +76,7 @@ class PackedSortKeyTests(DatabaseTests):
         )
         self.assertEqual(both.subjects, before[0].subjects + b"\0" + before[PER_PAGE].subjects)
 
+    @long_test
     async def test_sort_keys_are_packed_again_if_the_keys_for_address_headers_are_missing(self) -> None:
         before = await self.read()
         await self.pack()
@@ -98,6 +100,7 @@ class PackedSortKeyTests(DatabaseTests):
         await self.store.descriptions.replace_descriptions([(first.id, new)])
         self.assertIn(b"new", (await self.read())[0].subjects)
 
+    @long_test
     async def test_garbage_collection_removes_expunged_messages_from_the_precomputed_sort_keys(self) -> None:
         for uids in ([5], list(range(6, 600))):
             self.assertEqual(await self.pack(), 2)

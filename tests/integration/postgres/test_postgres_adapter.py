@@ -68,17 +68,25 @@ class AdapterTests(DatabaseTests):
 
     async def test_database_pool_drops_a_connection_to_an_unresponsive_server(self) -> None:
         self.patch(pool, "_CHECK_INTERVAL", 0.05)
-        store = await self.open(max_connections=1, silence_max=0.3)
+        self.patch(pool, "_TRUSTED_TIME", 3_600.0)
+        store = await self.open(max_connections=1, silence_max=3_600.0)
         for statement in ("read", "change"):
             rows = await store.database.fetch("SELECT pg_backend_pid()")
             os.kill(rows[0][0], signal.SIGSTOP)
             self.addCleanup(_resume_process, rows[0][0])
+            (connection,) = store.pool.connections
+            if statement == "read":
+                asking = start(store.database.fetch("SELECT pg_backend_pid()"))
+            else:
+                asking = start(store.database.change("DELETE FROM bodies"))
+            await self.until(lambda connection=connection: connection.is_busy)
+            connection.asked_at -= 3_600.0
             if statement == "read":
                 # Reading is tried again, on another connection.
-                self.assertNotEqual(await store.database.fetch("SELECT pg_backend_pid()"), rows)
+                self.assertNotEqual(await asking, rows)
             else:
                 with self.assertRaises(CommitUnknown):
-                    await store.database.change("DELETE FROM bodies")
+                    await asking
         self.assertEqual(store.pool.counters.lost, 2)
 
     async def test_database_is_reported_unavailable_if_it_hangs_up_during_connect(self) -> None:
@@ -115,7 +123,10 @@ class AdapterTests(DatabaseTests):
         await self.until(lambda: self.pool.counters.lost >= 1)
 
     async def test_database_read_is_retried_if_its_connection_is_killed(self) -> None:
-        reading = start(self.database.fetch("SELECT 3 FROM pg_sleep(0.5)"))
+        database = (await self.open(max_connections=1)).database
+        [(first,)] = await database.fetch("SELECT pg_backend_pid()")
+        slow_at_first = "SELECT 3 FROM pg_sleep(CASE pg_backend_pid() WHEN %(first)s THEN 30 ELSE 0 END)"
+        reading = start(database.fetch(slow_at_first, {"first": first}))
         await self.until(lambda: self.sql(SLEEPERS)[0][0] > 0)
         self.kill("%pg_sleep%")
         self.assertEqual(await reading, [(3,)])
@@ -304,7 +315,7 @@ class AdapterTests(DatabaseTests):
             await working
 
     async def test_sql_statement_timeout_raises_a_busy_error(self) -> None:
-        store = await self.open(query_timeout=0.1)
+        store = await self.open(query_timeout=0.1, silence_max=60.0)
         with self.assertRaises(Busy):
             await store.database.fetch("SELECT pg_sleep(30)")
 

@@ -15,6 +15,7 @@ from sora.storage.postgres.schema import definitions, migrate
 from sora.storage.postgres.schema.definitions import SqlFunction
 from sora.storage.postgres.schema.migrate import SchemaDelta
 from tests.integration.database import server
+from tests.long import long_test
 
 ALL = [delta.version for delta in migrate.load_deltas()]
 STEPS = [SchemaDelta(1, 1, "CREATE TABLE one (x int)"), SchemaDelta(2, 1, "CREATE TABLE two (x int)")]
@@ -86,6 +87,7 @@ class MigrateTests(unittest.TestCase):
         ):
             return await migrate.migrate_database(self.settings, reactor)
 
+    @long_test
     async def test_rows_of_a_backup_are_migrated_although_no_functions_are_installed_yet(self) -> None:
         self.sql(migrate.CREATE_VERSIONS + definitions.CREATE)
         for delta in migrate.load_deltas()[:75]:
@@ -96,6 +98,7 @@ class MigrateTests(unittest.TestCase):
         [(is_member,)] = self.sql("SELECT member_ids ->> '2' = permanent_id::text FROM forwards, accounts WHERE id = 2")
         self.assertTrue(is_member)
 
+    @long_test
     async def test_all_modseqs_of_a_mailbox_that_was_deleted_before_schema_89_count_as_lost(self) -> None:
         deltas = migrate.load_deltas()
         self.sql(migrate.CREATE_VERSIONS + definitions.CREATE)
@@ -186,6 +189,7 @@ class MigrateTests(unittest.TestCase):
             [(["$Important"], 8), (["b", "$Important"], 8), (["$Important", "$I"], 7), (None, 7)],
         )
 
+    @long_test
     async def test_older_sora_version_can_still_read_the_main_password_after_a_schema_migration(self) -> None:
         await self.run_with(migrate.load_deltas()[:19], *definitions.load_functions())
         self.sql("INSERT INTO accounts (id) VALUES (1)")

@@ -2,14 +2,13 @@
 
 from typing import Any
 
-import attrs
 from twisted.internet import reactor
 from twisted.internet.defer import CancelledError, Deferred
 
 from sora.aio import sleep, start
 from sora.core.errors import ConfigurationInvalid
 from sora.core.events import FeedLost
-from sora.storage.postgres.connection import pooling
+from sora.storage.postgres.connection import pooling, server_checks
 from sora.storage.postgres.connection.binary import BinaryStatement
 from sora.storage.postgres.connection.opening import ConnectionOpener
 from sora.storage.postgres.connection.server_checks import count_available_connections, examine_server
@@ -52,14 +51,28 @@ class PoolerTests(DatabaseTests):
         self.assertEqual(self.pooler.refused, [])
 
     async def test_startup_check_detects_how_many_connections_the_database_pooler_allows(self) -> None:
-        settings = attrs.evolve(await self.start_pooler(Mode.SESSION, size=4), connect_timeout=0.5)
+        settings = await self.start_pooler(Mode.SESSION, size=4)
         examined = await examine_server(settings, reactor, unsafe=True)
-        while self.pooler.sessions:
+        opened: list[Any] = []
+        open_connection = ConnectionOpener.open
+
+        async def open_and_record(opener: ConnectionOpener) -> Any:
+            opened.append(connection := await open_connection(opener))
+            return connection
+
+        async def wait_for_connections(*_: Any) -> None:
+            """The count ends after a quiet second, which a slow PostgreSQL must not cause."""
             await sleep(reactor, 0.01)
-        self.assertEqual(await count_available_connections(3, examined, settings, reactor), 3)
-        while self.pooler.sessions:
-            await sleep(reactor, 0.01)
-        self.assertEqual(await count_available_connections(9, examined, settings, reactor), 4)
+            while len(opened) < available:
+                await sleep(reactor, 0.01)
+
+        self.patch(ConnectionOpener, "open", open_and_record)
+        self.patch(server_checks, "sleep", wait_for_connections)
+        for wanted, available in ((3, 3), (9, 4)):
+            while self.pooler.sessions:
+                await sleep(reactor, 0.01)
+            opened.clear()
+            self.assertEqual(await count_available_connections(wanted, examined, settings, reactor), available)
         direct = await examine_server(self.settings, reactor, unsafe=True)
         self.assertEqual(await count_available_connections(9, direct, self.settings, reactor), direct.free_connections)
 

@@ -27,6 +27,7 @@ from sora.storage.postgres.connection.database_client import DatabaseTransaction
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import message, new_body, new_message
 from tests.integration.database import DatabaseTests, server
+from tests.long import long_test
 from tests.metric_values import read_metric
 
 BOXES = (NewMailbox("INBOX"), NewMailbox("Work"))
@@ -251,6 +252,7 @@ class ParallelTests(StoreTests):
         self.assertEqual(sorted(len(result.refused_uids) for (result,) in results), [0, 1, 1])
 
     # Covers V11 of docs/develop/test-cases.md.
+    @long_test
     async def test_mailbox_counters_stay_correct_after_concurrent_changes_by_several_processes(self) -> None:
         stores = await self.open_stores(3)
         chance = random.Random(7)  # noqa: S311  the same every time
@@ -296,17 +298,14 @@ class ParallelTests(StoreTests):
 
     async def test_delivery_raises_a_busy_error_if_it_waits_too_long_for_a_database_lock(self) -> None:
         store = await self.open(lock_timeout=0.1)
-        blocker = self.store.pool.run(
-            lambda c: c.query("BEGIN; SELECT FROM mailboxes FOR UPDATE; SELECT pg_sleep(0.5); ROLLBACK")
-        )
-        while not self.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"):
-            pass
+        blocker = server().connect(self.settings.name)
+        self.addCleanup(blocker.close)
+        blocker.cursor().execute("BEGIN; SELECT FROM mailboxes FOR UPDATE")
         name, which = "sora_mailbox_lock_timeouts_total", {"protocol": "all", "lock_type": "write"}
         before = read_metric(name, **which)
         with self.assertRaises(Busy):
             await store.messages.insert([new_message(self.inbox)])
         self.assertGreater(read_metric(name, **which), before)
-        await blocker
 
     async def test_metric_counts_committed_and_rolled_back_database_transactions(self) -> None:
         name = "sora_db_transactions_total"

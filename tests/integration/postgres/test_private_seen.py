@@ -15,6 +15,7 @@ from sora.storage.interfaces.model import Actor, FlagChange, NewMailbox, SeenTra
 from tests.contract.mail import new_message
 from tests.integration.database import DatabaseTests
 from tests.integration.serving import HOST, PASSWORD, PASSWORD_HASH, TIMEOUT, RunningServer, ServiceTests, in_thread
+from tests.long import long_test
 
 BOB = "bob@example.org"
 NAME = '"Other Users/anna/INBOX"'
@@ -106,6 +107,7 @@ class PrivateSeenTests(DatabaseTests):
 class TwoServersTests(ServiceTests):
     """`shared_mailboxes.seen_per_user` as an operator sets it, on two servers of one database."""
 
+    @long_test
     async def test_per_user_seen_flag_syncs_across_servers_but_stays_private(self) -> None:
         await self.store.accounts.create(BOB, PASSWORD_HASH, DEFAULT_MAILBOXES)
         inbox = (await self.store.mailboxes.find(self.account, "INBOX")).id

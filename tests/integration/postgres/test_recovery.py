@@ -9,6 +9,7 @@ from sora.storage.interfaces.recovery import ALL_EXPUNGED, ExpungedChoice
 from sora.storage.postgres.mail.deleted_mail import PostgresDeletedMail
 from sora.storage.postgres.sql_store import StoragePolicy
 from tests.contract.test_postgres_store import PostgresStoreSetup
+from tests.long import long_test
 
 ROUNDS = 12
 MESSAGES = 30
@@ -50,6 +51,7 @@ class ConcurrentRestoreTests(PostgresStoreSetup, unittest.TestCase):
         self.assertEqual(len(await self.read_uids()) + len(await self.read_uids("Work")), 3 * MESSAGES)
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
+    @long_test
     async def test_message_count_of_the_deleted_view_stays_correct_after_concurrent_restores(self) -> None:
         deleted_mail = PostgresDeletedMail(self.store.database, StoragePolicy(), self.store.audit_trail)
         deleted_mail.step = 3

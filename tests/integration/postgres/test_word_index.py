@@ -14,6 +14,7 @@ from sora.mail.searching.in_packs import PackedTextSearch
 from sora.mail.searching.shared_search_cache import MailboxEdition
 from sora.storage import word_index
 from tests.integration.postgres.test_text_packs import MAIL, TextPackCase, make_numbered_mail
+from tests.long import long_test
 
 LETTERS = (
     "From: José <j@example.net>\r\nSubject: Report\r\n\r\n> the annual\r\n> report of Müller\r\n".encode(),
@@ -70,6 +71,7 @@ class WordIndexTests(TextPackCase):
         self.patch(self.reader, "cache", None)
         await self.assert_found(self.open_search(), FOUND)
 
+    @long_test
     async def test_search_that_ends_early_leaves_no_index_open(self) -> None:
         await self.assert_found(self.open_search(), FOUND)
         self.delay.callback(None)
@@ -82,6 +84,7 @@ class WordIndexTests(TextPackCase):
         else:
             self.fail("the search has not ended early")
 
+    @long_test
     async def test_damaged_index_is_not_used_but_built_again(self) -> None:
         await self.assert_found(self.open_search(), FOUND)
         self.delay.callback(None)
@@ -92,6 +95,7 @@ class WordIndexTests(TextPackCase):
             await self.assert_found(self.open_search(), FOUND)
             self.assertEqual(path.read_bytes(), intact)
 
+    @long_test
     async def test_index_of_an_earlier_format_is_replaced_in_its_file(self) -> None:
         earlier_format = self.patch(word_index, "INDEX_FORMAT", "an earlier format")
         await self.assert_found(self.open_search(), FOUND)

@@ -11,6 +11,7 @@ from twisted.trial import unittest
 from sora import aio
 from sora.cluster.kinds import KICK
 from sora.cluster.ledger import ClusterFact
+from sora.cluster.members import MemberState
 from sora.cluster.node import ClusterSettings, LocalNode
 from sora.cluster.seal import MessageSeal, SealFlaw
 from sora.cluster.sockets import MESSAGE_MAX, ClusterSockets
@@ -58,13 +59,12 @@ class ClusterTests(unittest.TestCase):
         self.nodes.append(node)
         return node
 
-    async def until(self, met: Callable[[], bool], limit: float = 10.0) -> float:
-        """Wait until a condition is true, and return how long it took."""
+    async def until(self, met: Callable[[], bool], limit: float = 50.0) -> None:
+        """Wait until a condition is true."""
         began = time.monotonic()
         while not met():
             self.assertLess(time.monotonic() - began, limit, "it takes too long")
             await aio.sleep(default_reactor, 0.01)  # type: ignore[arg-type]
-        return time.monotonic() - began
 
     def know_each_other(self) -> bool:
         names = sorted(node.settings.node_id for node in self.nodes)
@@ -105,12 +105,14 @@ class ClusterTests(unittest.TestCase):
         self.start("node-3", keys=(KEY, OTHER))
         await self.until(self.know_each_other)
 
-    async def test_cluster_removes_a_node_within_a_second_after_it_shuts_down(self) -> None:
+    async def test_cluster_removes_a_node_that_shuts_down_without_waiting_for_a_failure(self) -> None:
         for number in range(3):
             self.start(f"node-{number}")
         await self.until(self.know_each_other)
         await self.nodes.pop().stop()
-        self.assertLess(await self.until(self.know_each_other), 1.0)
+        await self.until(self.know_each_other)
+        # A node that had only fallen silent would count as dead.
+        self.assertEqual([node.membership.others["node-2"].claim.state for node in self.nodes], [MemberState.LEFT] * 2)
 
     async def test_invalid_cluster_messages_are_dropped_and_counted(self) -> None:
         node = self.start("node-1")

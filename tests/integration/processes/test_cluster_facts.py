@@ -1,8 +1,6 @@
 """Tests of complete servers in a cluster: a change on one node takes effect on the others."""
 
 import json
-import subprocess
-import sys
 import urllib.request
 from typing import Any
 
@@ -10,12 +8,14 @@ from sora.app import control_requests
 from sora.app.single_process import SingleProcessServer
 from sora.servers.proxy.backend import Backend
 from sora.servers.proxy.backend_connection import BackendUnavailable
+from tests.integration import warm
 from tests.integration.admin.test_api import KEY as API_KEY
 from tests.integration.admin.test_api import TABLE as API
 from tests.integration.clients.programs import free_ports
 from tests.integration.proxy.proxying import ProxyTests
 from tests.integration.proxy.test_proxy_routing import signed_in
 from tests.integration.serving import ANNA, HOST, TIMEOUT, RunningServer, ServiceTests, in_thread
+from tests.long import long_test
 
 KEY = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8="
 MEMBERS = [("node-1", "alive", True), ("node-2", "alive", False)]
@@ -74,6 +74,7 @@ class ClusterFactTests(ServiceTests):
         self.addCleanup(good.close)
         self.assertTrue(good.greeting.startswith(b"a OK"), good.greeting)
 
+    @long_test
     async def test_api_and_command_line_list_cluster_members(self) -> None:
         assert self.one.roles.apis is not None
         bound = self.one.roles.apis.listeners["http_api"].bound_address
@@ -92,11 +93,12 @@ class ClusterFactTests(ServiceTests):
         await in_thread(ask, "leave", "POST")
         await self.until(lambda: self.two.nodes.other_node_count == 0)
         self.assertEqual((await in_thread(ask, "status"))["leader"], "")
-        command = [sys.executable, "-m", "sora.admin.cli", "--state", str(self.state / "node-2"), "cluster", "members"]
-        done = await in_thread(lambda: subprocess.run(command, capture_output=True, text=True, check=False))
+        command = ["sora-admin", "--state", str(self.state / "node-2"), "cluster", "members"]
+        done = await in_thread(warm.run, *command)
         rows = [line.split()[::2] for line in done.stdout.splitlines()[1:]]
         self.assertEqual([row[:2] for row in rows], [["node-1", "left"], ["node-2", "alive"]], done.stderr)
 
+    @long_test
     async def test_connection_limit_counts_all_nodes_together(self) -> None:
         clients = []
         for at in (self.at_one, self.at_two, self.at_one):
@@ -121,6 +123,7 @@ class ClusterFactTests(ServiceTests):
         assert sora.roles.servers is not None
         return sora.roles.servers.remote_counts.count_for_account("narrow", self.account)
 
+    @long_test
     async def test_kicking_a_user_closes_connections_on_all_nodes_but_allows_a_new_login(self) -> None:
         clients = [await in_thread(signed_in, at.ports["imap"]) for at in (self.at_one, self.at_two)]
         for client in clients:
@@ -146,6 +149,8 @@ class ProxyFactTests(ProxyTests):
         for name, port in (("node-1", first), ("node-2", free_ports(1, HOST)[0])):
             text = f'[process]\nhostname = "localhost"\n[embedded]\nstate = "{self.state / name}"\n'
             text += f'[servers.imap_proxy]\naddr = "{HOST}:0"\nremote_addrs = [{places}]\n'
+            # A regular check must not pass for one that a report has caused.
+            text += "remote_health_checks = false\n"
             sora, _ = await self.start(text + cluster(name, port, first))
             found.append(sora)
         await self.until(lambda: found[0].nodes.other_node_count == found[1].nodes.other_node_count == 1)
@@ -185,5 +190,5 @@ class ProxyFactTests(ProxyTests):
         (pool,) = one.roles.servers.pools.values()
         for _ in range(3):
             pool.record_failure(pool.backends[0], BackendUnavailable("it is cut off from here", proven=True))
-        await self.until(lambda: f"{HOST}:{port}" in looked, 5.0)
+        await self.until(lambda: f"{HOST}:{port}" in looked)
         self.assertEqual(self.states(two), {str(port): "serves"})

@@ -31,6 +31,7 @@ from tests.integration.serving import (
     message,
     without_trace,
 )
+from tests.long import long_test
 
 reactor: Any = installed_reactor
 
@@ -143,6 +144,7 @@ class BodyTests(ServiceTests):
         for _ in range(2):
             self.assertEqual(await in_thread(answers.inbox), [message("kept")])
 
+    @long_test
     async def test_bodies_are_kept_in_s3_if_it_is_configured(self) -> None:
         settings = s3_server().settings("mail")
         await make_bucket(settings)
@@ -158,6 +160,7 @@ class BodyTests(ServiceTests):
         self.assertEqual(await in_thread(answers.inbox), sent)
         self.assertFalse((self.state / "objects").exists())
 
+    @long_test
     async def test_encrypted_bodies_survive_key_rotation(self) -> None:
         keys = {"k1": "11" * 32, "k2": "22" * 32}
         sora, answers = await self.serve(KEYS.format(active="k1", **keys))
@@ -230,6 +233,7 @@ class LifecycleTests(ServiceTests):
         self.assertEqual(await in_thread(read_inbox_state), before)
         self.assertFalse((self.state / "demo-password").exists())
 
+    @long_test
     async def test_clients_are_notified_of_deliveries_on_another_server(self) -> None:
         shared = f'[storage]\nobjects = "{self.state}/shared"\n'
         _, first = await self.serve(shared, state=self.state / "first")
@@ -274,6 +278,7 @@ class LifecycleTests(ServiceTests):
         await self.until(lambda: bool(opened))
         self.assertEqual(opened, [(True, True)])
 
+    @long_test
     async def test_stopping_the_server_during_startup_closes_its_ports_and_threads(self) -> None:
         before = set(threading.enumerate())
         began = reactor.seconds()  # type: ignore[attr-defined]

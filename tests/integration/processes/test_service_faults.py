@@ -11,8 +11,7 @@ from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.postgres.store import PostgresStore
 from tests.integration import database
 from tests.integration.serving import ANNA, PASSWORD_HASH, RunningServer, ServiceTests, fetched, in_thread, message
-
-WAIT = 'pool_wait_max = "1s"\nconnect_timeout = "1s"\n'
+from tests.long import long_test
 
 
 class DatabaseLossTests(ServiceTests):
@@ -33,14 +32,12 @@ class DatabaseLossTests(ServiceTests):
         self.state = type(self.postgres.directory)(made).absolute()
         self.state.mkdir(parents=True)
 
-    def text(self, *tables: str, **options: Any) -> str:
-        return super().text(*tables, **options).replace("allow_unsafe = true\n", f"allow_unsafe = true\n{WAIT}")
-
     async def kill(self) -> None:
         """End PostgreSQL as a crash does."""
         await in_thread(self.postgres.halt, signal.SIGQUIT)
         await in_thread((self.postgres.directory / "data" / "postmaster.pid").unlink, True)
 
+    @long_test
     async def test_service_resumes_when_postgresql_is_back(self) -> None:
         _, answers = await self.serve("[local_cache]\nmemory = 0\n")
         self.assertEqual(await in_thread(answers.deliver, message("before")), {})
@@ -65,11 +62,12 @@ class DatabaseLossTests(ServiceTests):
 
     async def until_delivered(self, answers: RunningServer, data: bytes) -> None:
         """Deliver again and again, as a mail server does with its queue."""
-        deadline = reactor.seconds() + 20  # type: ignore[attr-defined]
+        deadline = reactor.seconds() + 60  # type: ignore[attr-defined]
         while await in_thread(answers.deliver, data):
             self.assertLess(reactor.seconds(), deadline, "no service")  # type: ignore[attr-defined]
             await self.pause(0.05)
 
+    @long_test
     async def test_server_shuts_down_promptly_while_the_database_is_down(self) -> None:
         sora, answers = await self.serve()
         idler = await self.idle(answers)

@@ -29,6 +29,7 @@ from tests.integration.clients.programs import (
 )
 from tests.integration.prepared import make_state
 from tests.integration.warm import Program, Started
+from tests.long import long_test
 
 START = ("twistd", "--nodaemon", "--pidfile=", "--logger", "sora.observe.log.observer")
 SERVERS = (
@@ -173,6 +174,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         self.assertIn(_end(process), (0, -signal.SIGTERM))
         self.assertNotIn("Traceback", self.log.read_text())
 
+    @long_test
     def test_killed_server_restarts_with_all_acknowledged_mail(self) -> None:
         make_state(self.state)
         process = self.twistd()
@@ -191,6 +193,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         self.assertIsNone(find_running_server(self.state))
         self.assertNotIn("Traceback", former + self.log.read_text())
 
+    @long_test
     def test_admin_commands_work_while_the_server_runs(self) -> None:
         make_state(self.state)
         process = self.twistd()
@@ -224,6 +227,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         self.assertIn(DEMO, run_admin("accounts", "list"))
         self.assertIsNone(find_running_server(self.state))
 
+    @long_test
     def test_server_recovers_after_embedded_postgresql_is_killed(self) -> None:
         make_state(self.state)
         process = self.twistd()
@@ -233,6 +237,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         self.assertEqual(self.inbox_soon(), [])
         self.assertIsNone(process.poll())
 
+    @long_test
     def test_stopping_the_server_during_startup_leaves_no_postgresql_process_running(self) -> None:
         home = self.state / "postgres"
         for reached in (
@@ -249,6 +254,7 @@ class EmbeddedDefaultsTests(ProcessTests):
             self.assertIsNone(find_running_server(self.state))
             self.assertEqual(_find_processes(self.state), [])
 
+    @long_test
     def test_configured_log_format_applies_without_twistd_options(self) -> None:
         make_state(self.state)
         self.configure('[logging]\nformat = "json"\n')
@@ -269,6 +275,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         _end(process)
         self.assertEqual(self.log.read_text(), "")
 
+    @long_test
     def test_twistd_plugins_for_lmtp_and_for_imap_each_open_only_their_own_port(self) -> None:
         make_state(self.state)
         process = self.twistd("sora-lmtp", ports=(self.lmtp,))
@@ -341,7 +348,7 @@ class FailureTests(ProcessTests):
 
     def test_server_process_exits_with_an_error_if_the_database_is_unreachable_at_startup(self) -> None:
         [port] = free_ports(1)
-        self.configure(f'[database]\nhosts = ["127.0.0.1"]\nport = {port}\nconnect_timeout = "2s"\n')
+        self.configure(f'[database]\nhosts = ["127.0.0.1"]\nport = {port}\n')
         said = self.complaint()
         self.assertRegex(said, r"error cannot start: .*refused")
         self.assertFalse((self.state / "demo-password").exists())
@@ -365,6 +372,7 @@ class FailureTests(ProcessTests):
         self.config.write_text('[servers.imap]\naddr = "127.0.0.1:0"\n')
         self.assertIn("there is no server of type lmtp to start", self.complaint("sora-lmtp"))
 
+    @long_test
     def test_server_fails_to_start_if_another_one_uses_its_state_directory(self) -> None:
         make_state(self.state)
         process = self.twistd()

@@ -45,6 +45,7 @@ class StateDirectoryTests(ProcessTests):
         self.assertEqual(sorted(os.listdir(self.directory)), ["sora.toml", "work"])
         self.assertEqual(os.listdir(self.work), [])
 
+    @long_test
     def test_state_directory_defaults_to_a_folder_next_to_the_configuration_file(self) -> None:
         process = self.serve(self.work)
         self.assertIn(DEMO, self.admin("accounts", "list", "--config", str(self.config), cwd=self.work))

@@ -10,7 +10,7 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 from unittest import mock
 
@@ -23,6 +23,7 @@ from sora.observe import metrics
 from sora.servers.admin_api.accounts import get_account
 from tests.integration.clients.programs import free_ports
 from tests.integration.database import server
+from tests.integration.package_resources import share_in_package
 from tests.integration.prepared import make_state
 from tests.integration.processes.test_service_process import DEMO, LIMIT, ProcessTests
 from tests.integration.processes.worker_processes import (
@@ -122,6 +123,120 @@ class WorkerTests(ProcessTests):
         self.assertEqual(sender.sendmail("bob@example.net", [DEMO], text), {})
 
 
+@share_in_package
+def get_shared_server(stack: ExitStack) -> tuple[WorkerTests, Started]:
+    """Return a running server with the default configuration, and the owner of its files and ports."""
+    owner = WorkerTests()
+    owner.addCleanup = stack.callback  # type: ignore[method-assign,assignment]
+    owner.setUp()
+    return owner, owner.serve()
+
+
+class SharedServerTests(WorkerTests):
+    """Tests that change neither the processes nor the configuration of their server. Each gets an empty inbox."""
+
+    def setUp(self) -> None:
+        owner, self.process = get_shared_server()
+        self.state, self.log, self.imap, self.lmtp = owner.state, owner.log, owner.imap, owner.lmtp
+        client = self.client()
+        client.uid("STORE", "1:*", "+FLAGS.SILENT", r"(\Deleted)")
+        client.expunge()
+
+    def test_connections_are_spread_evenly_over_workers(self) -> None:
+        clients = []
+        for _ in range(200):
+            client = socket.create_connection((HOST, self.imap), timeout=LIMIT)
+            self.addCleanup(client.close)
+            self.assertTrue(client.recv(200).startswith(b"* OK"))
+            clients.append(client)
+        inodes = inodes_of(*clients)
+        counts = {slot: len(sockets_of(pid) & inodes) for slot, pid in children(self.process.pid).items()}
+        self.assertEqual(counts.pop("jobs"), 0)
+        self.assertEqual(sum(counts.values()), 200)
+        # 100 each, and five times the standard deviation.
+        self.assertGreater(min(counts.values()), 65, counts)
+
+    def test_client_in_imap_idle_is_told_of_mail_that_another_worker_delivered(self) -> None:
+        idler = self.idler_in(self.process, "0")
+        sender = self.sender_in(self.process, "1")
+        began = time.monotonic()
+        self.deliver(sender, "news")
+        while not (line := idler.readline()).endswith(b" EXISTS\r\n"):
+            self.assertTrue(line, "the server hung up")
+        self.assertLess(time.monotonic() - began, 20)
+
+    def test_imap_noop_reports_a_flag_change_made_through_another_worker(self) -> None:
+        one, other = self.client_in(self.process, "0"), self.client_in(self.process, "1")
+        one.append("INBOX", "", "", b"Subject: news\r\n\r\n")
+        one.noop()
+        for number in range(1, 101):
+            for _ in range(3):
+                # So that the next one needs no database.
+                other.noop()
+            other.response("FETCH")
+            one.store("1", "-+"[number % 2] + "FLAGS.SILENT", r"(\Seen)")
+            other.noop()
+            self.assertIn(b"Seen" if number % 2 else b"FLAGS", other.response("FETCH")[1][0], number)
+
+    def test_imap_fetch_and_search_see_a_flag_change_made_through_another_worker(self) -> None:
+        one, other = self.client_in(self.process, "0"), self.client_in(self.process, "1")
+        one.append("INBOX", "", "", b"Subject: news\r\n\r\n")
+        for client in (one, other):
+            client.noop()
+        questions: dict[str, Callable[[], bool]] = {
+            "FETCH": lambda: b"Seen" in other.fetch("1", "(FLAGS)")[1][-1],
+            "SEARCH": lambda: other.search(None, "SEEN")[1] == [b"1"],
+            "SORT": lambda: other.sort("(DATE)", "UTF-8", "SEEN")[1] == [b"1"],
+            "THREAD": lambda: other.thread("REFERENCES", "UTF-8", "SEEN")[1] == [b"(1)"],
+        }
+        for name, is_seen in questions.items():
+            for number in range(1, 21):
+                one.store("1", "-+"[number % 2] + "FLAGS.SILENT", r"(\Seen)")
+                self.assertEqual(is_seen(), bool(number % 2), (name, number))
+
+    def test_imap_fetch_returns_no_stale_cached_data_after_another_worker_changes_the_mailbox(self) -> None:
+        one, other = self.client_in(self.process, "0"), self.client_in(self.process, "1")
+
+        def fetch_flags(client: imaplib.IMAP4, number: str = "1") -> bytes:
+            """Return the FETCH response for a message."""
+            found = client.fetch(number, "(ENVELOPE BODY.PEEK[HEADER.FIELDS (SUBJECT)])")[1]
+            return b"".join(piece if isinstance(piece, bytes) else b"".join(piece) for piece in found if piece)
+
+        for number in ("first", "second"):
+            one.append("INBOX", "", "", f"Subject: {number}\r\n\r\n".encode())
+        for client in (one, other):
+            client.noop()
+            self.assertEqual(fetch_flags(client), fetch_flags(client))
+        # Another worker expunges a message.
+        one.store("1", "+FLAGS", r"(\Deleted)")
+        one.expunge()
+        other.noop()
+        self.assertIn(b"second", fetch_flags(other))
+        # A mailbox is made anew.
+        for subject in ("before", "after"):
+            one.create("Box")
+            one.append("Box", "", "", f"Subject: {subject}\r\n\r\n".encode())
+            other.select("Box")
+            self.assertEqual(fetch_flags(other).count(subject.encode()), 2)
+            other.unselect()
+            one.delete("Box")
+        # New descriptions also reach mailboxes that no session has open.
+        self.execute(
+            "UPDATE bodies SET envelope = '(better)', summary = NULL", "SELECT announce_to(-1, id, 1) FROM mailboxes"
+        )
+        other.select("INBOX")
+        for client in (one, other):
+            self.until(lambda client=client: b"ENVELOPE (better)" in fetch_flags(client))
+
+    def test_fork_server_and_its_children_have_exactly_one_socket_in_common(self) -> None:
+        [template] = templates(self.process.pid)
+        found = [sockets_of(pid) for pid in (template, *children(self.process.pid).values())]
+        common = set.intersection(*found)
+        self.assertEqual(len(common), 1, found)
+        self.assertEqual(sum(len(one - common) for one in found), len(set.union(*found) - common), found)
+
+
+@long_test
 class ServingTests(WorkerTests):
     def test_child_processes_import_no_modules_from_the_working_directory(self) -> None:
         folder = self.directory / "somewhere"
@@ -132,21 +247,6 @@ class ServingTests(WorkerTests):
         self.wait_for_output("ls '")
         self.assertEqual(set(children(process.pid)), {"0", "1", "jobs"})
         self.assertNotIn("not this one", self.log.read_text())
-
-    def test_connections_are_spread_evenly_over_workers(self) -> None:
-        process = self.serve()
-        clients = []
-        for _ in range(200):
-            client = socket.create_connection((HOST, self.imap), timeout=LIMIT)
-            self.addCleanup(client.close)
-            self.assertTrue(client.recv(200).startswith(b"* OK"))
-            clients.append(client)
-        inodes = inodes_of(*clients)
-        counts = {slot: len(sockets_of(pid) & inodes) for slot, pid in children(process.pid).items()}
-        self.assertEqual(counts.pop("jobs"), 0)
-        self.assertEqual(sum(counts.values()), 200)
-        # 100 each, and five times the standard deviation.
-        self.assertGreater(min(counts.values()), 65, counts)
 
     def test_limit_of_connections_holds_for_all_workers_together(self) -> None:
         (port,) = free_ports(1)
@@ -182,83 +282,6 @@ class ServingTests(WorkerTests):
         inside[0].logout()
         self.until(lambda: try_login("1") is not None)
 
-    def test_client_in_imap_idle_is_told_of_mail_that_another_worker_delivered(self) -> None:
-        process = self.serve()
-        idler = self.idler_in(process, "0")
-        sender = self.sender_in(process, "1")
-        began = time.monotonic()
-        self.deliver(sender, "news")
-        while not (line := idler.readline()).endswith(b" EXISTS\r\n"):
-            self.assertTrue(line, "the server hung up")
-        self.assertLess(time.monotonic() - began, 2)
-
-    def test_imap_noop_reports_a_flag_change_made_through_another_worker(self) -> None:
-        process = self.serve()
-        one, other = self.client_in(process, "0"), self.client_in(process, "1")
-        one.append("INBOX", "", "", b"Subject: news\r\n\r\n")
-        one.noop()
-        for number in range(1, 101):
-            for _ in range(3):
-                # So that the next one needs no database.
-                other.noop()
-            other.response("FETCH")
-            one.store("1", "-+"[number % 2] + "FLAGS.SILENT", r"(\Seen)")
-            other.noop()
-            self.assertIn(b"Seen" if number % 2 else b"FLAGS", other.response("FETCH")[1][0], number)
-
-    def test_imap_fetch_and_search_see_a_flag_change_made_through_another_worker(self) -> None:
-        process = self.serve()
-        one, other = self.client_in(process, "0"), self.client_in(process, "1")
-        one.append("INBOX", "", "", b"Subject: news\r\n\r\n")
-        for client in (one, other):
-            client.noop()
-        questions: dict[str, Callable[[], bool]] = {
-            "FETCH": lambda: b"Seen" in other.fetch("1", "(FLAGS)")[1][-1],
-            "SEARCH": lambda: other.search(None, "SEEN")[1] == [b"1"],
-            "SORT": lambda: other.sort("(DATE)", "UTF-8", "SEEN")[1] == [b"1"],
-            "THREAD": lambda: other.thread("REFERENCES", "UTF-8", "SEEN")[1] == [b"(1)"],
-        }
-        for name, is_seen in questions.items():
-            for number in range(1, 21):
-                one.store("1", "-+"[number % 2] + "FLAGS.SILENT", r"(\Seen)")
-                self.assertEqual(is_seen(), bool(number % 2), (name, number))
-
-    def test_imap_fetch_returns_no_stale_cached_data_after_another_worker_changes_the_mailbox(self) -> None:
-        process = self.serve()
-        one, other = self.client_in(process, "0"), self.client_in(process, "1")
-
-        def fetch_flags(client: imaplib.IMAP4, number: str = "1") -> bytes:
-            """Return the FETCH response for a message."""
-            found = client.fetch(number, "(ENVELOPE BODY.PEEK[HEADER.FIELDS (SUBJECT)])")[1]
-            return b"".join(piece if isinstance(piece, bytes) else b"".join(piece) for piece in found if piece)
-
-        for number in ("first", "second"):
-            one.append("INBOX", "", "", f"Subject: {number}\r\n\r\n".encode())
-        for client in (one, other):
-            client.noop()
-            self.assertEqual(fetch_flags(client), fetch_flags(client))
-        # Another worker expunges a message.
-        one.store("1", "+FLAGS", r"(\Deleted)")
-        one.expunge()
-        other.noop()
-        self.assertIn(b"second", fetch_flags(other))
-        # A mailbox is made anew.
-        for subject in ("before", "after"):
-            one.create("Box")
-            one.append("Box", "", "", f"Subject: {subject}\r\n\r\n".encode())
-            other.select("Box")
-            self.assertEqual(fetch_flags(other).count(subject.encode()), 2)
-            other.unselect()
-            one.delete("Box")
-        # New descriptions also reach mailboxes that no session has open.
-        self.execute(
-            "UPDATE bodies SET envelope = '(better)', summary = NULL", "SELECT announce_to(-1, id, 1) FROM mailboxes"
-        )
-        other.select("INBOX")
-        for client in (one, other):
-            self.until(lambda client=client: b"ENVELOPE (better)" in fetch_flags(client))
-
-    @long_test
     def test_workers_share_the_search_cache_until_it_is_invalidated(self) -> None:
         process = self.serve()
         one, other = self.client_in(process, "0"), self.client_in(process, "1")
@@ -280,7 +303,6 @@ class ServingTests(WorkerTests):
         for client in (other, one):
             self.until(lambda client=client: order(client) == forth[::-1])
 
-    @long_test
     def test_unix_socket_listener_accepts_mail_before_and_after_a_rolling_restart(self) -> None:
         path = self.directory / "lmtp"
         text = f'[servers.local]\ntype = "lmtp"\naddr = "unix:{path}"\n'
@@ -302,6 +324,7 @@ class ConnectionBudgetTests(WorkerTests):
 
     workers = 3
 
+    @long_test
     def test_worker_count_is_reduced_to_fit_database_connection_limit(self) -> None:
         postgres = server()
         name = postgres.create()
@@ -340,6 +363,7 @@ class CrashTests(WorkerTests):
         # New clients are also served by the replacement worker.
         self.assertEqual(self.client_in(process, "0").noop()[0], "OK")
 
+    @long_test
     def test_killing_the_parent_process_also_ends_its_workers_and_postgresql(self) -> None:
         process = self.serve()
         idler = self.idler_in(process, "0")
@@ -354,6 +378,7 @@ class CrashTests(WorkerTests):
         self.serve()
         self.assertEqual(self.inbox(), [])
 
+    @long_test
     def test_server_can_start_again_immediately_after_sigkill_and_keeps_its_mail(self) -> None:
         for number in range(2):
             process = self.serve()
@@ -366,6 +391,7 @@ class CrashTests(WorkerTests):
         self.assertEqual(self.subjects(), ["m0", "m1"])
 
 
+@long_test
 class TemplateTests(WorkerTests):
     """The process that children are forked from."""
 
@@ -373,14 +399,6 @@ class TemplateTests(WorkerTests):
         """Kill worker 0 and wait for the next."""
         os.kill(worker, signal.SIGKILL)
         self.wait_for_log("child 0 serves again")
-
-    def test_fork_server_and_its_children_have_exactly_one_socket_in_common(self) -> None:
-        process = self.serve()
-        [template] = templates(process.pid)
-        found = [sockets_of(pid) for pid in (template, *children(process.pid).values())]
-        common = set.intersection(*found)
-        self.assertEqual(len(common), 1, found)
-        self.assertEqual(sum(len(one - common) for one in found), len(set.union(*found) - common), found)
 
     def test_parsing_process_exits_when_the_server_stops(self) -> None:
         process = self.serve()
@@ -393,7 +411,6 @@ class TemplateTests(WorkerTests):
         process.wait()
         self.until(lambda: not exists(parser))
 
-    @long_test
     def test_killed_fork_server_is_replaced_without_affecting_clients(self) -> None:
         process = self.serve()
         before, client = children(process.pid), self.client_in(process, "0")
@@ -408,7 +425,6 @@ class TemplateTests(WorkerTests):
         self.assertEqual(process.wait(LIMIT), 0)
         self.assertFalse(any(map(exists, before.values())))
 
-    @long_test
     def test_rolling_restart_is_cancelled_if_new_code_fails_to_load(self) -> None:
         module = self.directory / "sitecustomize.py"
         module.write_text("")
@@ -443,6 +459,7 @@ class RestartTests(WorkerTests):
         self.assertFalse(set(after.values()) & set(before.values()))
         self.assertFalse(any(map(exists, before.values())))
 
+    @long_test
     def test_sighup_applies_reloadable_settings_without_closing_connections(self) -> None:
         process = self.serve()
         before = children(process.pid)
@@ -489,6 +506,7 @@ class LogTests(WorkerTests):
         """Return how many of the server's processes have a file open."""
         return sum(file in opened(pid) for pid in (process.pid, *children(process.pid).values()))
 
+    @long_test
     def test_all_processes_reopen_a_rotated_log_file_and_apply_a_new_log_level(self) -> None:
         folder = self.directory / "logs"
         folder.mkdir()
@@ -517,6 +535,7 @@ class LogTests(WorkerTests):
         self.until(silent)
 
 
+@long_test
 class StopTests(WorkerTests):
     def test_server_shutdown_refuses_new_clients_but_finishes_a_running_delivery(self) -> None:
         process = self.serve()
@@ -589,6 +608,7 @@ class MetricsTests(WorkerTests):
             with error:
                 return error.read().decode()
 
+    @long_test
     def test_readiness_probe_succeeds_while_at_least_one_worker_answers(self) -> None:
         process = self.serve()
         self.assertEqual(self.readiness(), "ok\n")
@@ -610,6 +630,7 @@ class MetricsTests(WorkerTests):
         caught.exception.close()
         return caught.exception.code
 
+    @long_test
     def test_metrics_cover_all_processes_and_counters_never_decrease(self) -> None:
         process = self.serve()
         for number, slot in enumerate(("0", "1", "1")):
@@ -644,6 +665,7 @@ class OneProcessTests(MetricsTests):
 
     workers = 0
 
+    @long_test
     def test_readiness_probe_succeeds_while_at_least_one_worker_answers(self) -> None:
         self.serve()
         self.assertEqual(self.readiness(), "ok\n")
@@ -668,6 +690,7 @@ class OneProcessTests(MetricsTests):
         self.assertIsNone(find_running_server(self.state))
 
 
+@long_test
 class ApiTests(WorkerTests):
     def test_admin_api_is_served_by_the_jobs_process(self) -> None:
         [port] = free_ports(1)

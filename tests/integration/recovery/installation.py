@@ -5,9 +5,9 @@ import tempfile
 from collections.abc import Awaitable, Callable
 from contextlib import closing
 from datetime import UTC, datetime
-from functools import partial
+from functools import lru_cache, partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 import attrs
 from twisted.internet import reactor
@@ -27,6 +27,7 @@ from sora.mail.delivery.recipient_lookup import resolve_recipients
 from sora.recovery.backup.create import BackupRun, BackupSource
 from sora.recovery.backup.repository import BackupRepository
 from sora.recovery.import_report import RebuildOptions, RebuildTotals
+from sora.recovery.journal import content
 from sora.recovery.journal.fence import JournalFence
 from sora.recovery.journal.keeper import JournalKeeper
 from sora.recovery.journal.listing import JournalListing, list_journal
@@ -75,6 +76,20 @@ SELECT address || ' ' || b.name || ' ' || o.subject FROM messages AS m JOIN bodi
   JOIN mailboxes AS b ON b.id = m.mailbox_id JOIN addresses AS a ON a.account_id = b.account_id AND a.is_primary
 """
 
+_parse_configuration = lru_cache(maxsize=1)(parse_configuration)
+
+
+class SavedInstallation(NamedTuple):
+    """The state with which the tests of a module begin. Copying it takes half as long as making it."""
+
+    database: str
+    objects: dict[str, bytes]
+    ann: AccountId
+
+
+_saved_installations: dict[object, SavedInstallation] = {}
+"""At most one, by all that decides its content."""
+
 
 class ScratchDatabase:
     """Stands in for the temporary PostgreSQL of a merge, whose initdb would take longer than the test."""
@@ -112,7 +127,9 @@ class InstallationCase(unittest.TestCase):
     timeout = 300
     settings = BACKUP_KEY
     """Further tables of the configuration."""
+    has_account = True
     begins_journal = True
+    part_size = content.PART_SIZE
 
     def setUp(self) -> "Deferred[None]":
         return Deferred.fromCoroutine(self._set_up())
@@ -125,14 +142,38 @@ class InstallationCase(unittest.TestCase):
         (self.directory / "objects").mkdir()
         self.stored = self.open_directory("objects")
         self.repository: BackupRepository | None = None
-        await self.use_database(self.create_database())
+        self.patch(content, "PART_SIZE", self.part_size)
+        await (self._begin_with_account() if self.has_account else self.use_database(self.create_database()))
         await self.fill_installation()
 
-    async def fill_installation(self) -> None:
-        self.ann = await self.create_account(ANN)
+    async def _begin_with_account(self) -> None:
+        key = type(self).__module__, self.settings, self.begins_journal, self.part_size
+        if key not in _saved_installations:
+            if _saved_installations:
+                server().drop(_saved_installations.popitem()[1].database)
+            _saved_installations[key] = await self._make_installation()
+        saved = _saved_installations[key]
+        self.ann = saved.ann
+        for name, data in saved.objects.items():
+            await self.stored.put(name, data)
+        await self.use_database(self.create_database(saved.database))
+        if self.begins_journal:
+            # A copy is unchecked.
+            await JournalFence(self.store, self.objects).check()
+
+    async def _make_installation(self) -> SavedInstallation:
+        await self.use_database(self.create_database())
+        ann = await self.create_account(ANN)
         await self.deliver("old")
         if self.begins_journal:
             await self.write_journal()
+        await self.disconnect()
+        saved = SavedInstallation(server().create(self.name), await self.read_objects(), ann)
+        server().drop(self.name)
+        return saved
+
+    async def fill_installation(self) -> None:
+        """Add what the tests of a class need."""
 
     # ------------------------------------------------------------ databases
 
@@ -180,7 +221,7 @@ class InstallationCase(unittest.TestCase):
 
     @property
     def configuration(self) -> Configuration:
-        return parse_configuration(self.write_configuration())
+        return _parse_configuration(self.write_configuration())
 
     @property
     def objects(self) -> Any:

@@ -212,6 +212,8 @@ class BackupTests(BackupCase):
         async def keep_delivering() -> None:
             while not ended:
                 await deliver()
+                # At full speed, copying and comparing the mail would take most of the test's time.
+                await aio.sleep(reactor, 0.02)
 
         await deliver()
         await deliver()
@@ -309,6 +311,7 @@ class BackupTests(BackupCase):
         self.assertEqual(result.warnings, ["the view own.users was dropped with its tables: create it again"])
         self.assertEqual(server().execute(name, "SELECT id FROM own.notes"), [(1,)])
 
+    @long_test
     async def test_columns_that_the_operator_added_do_not_prevent_a_restore(self) -> None:
         await self.add_messages(message("kept"))
         for table, column, kind in (("accounts", "note", "text DEFAULT 'a'"), ("messages", '"My Tags"', "int[]")):
@@ -345,6 +348,7 @@ class BackupTests(BackupCase):
             dump.cursor().execute("LOCK TABLE messages IN ACCESS SHARE MODE")
             await migrate.migrate_database(self.settings, reactor)
 
+    @long_test
     async def test_restore_needs_the_replace_option_to_overwrite_a_database_that_has_accounts(self) -> None:
         repository = await self.open_repository()
         backup = await self.back_up(repository)
@@ -425,6 +429,7 @@ class BucketTests(BackupCase):
         await repository.open(create=True)
         return repository
 
+    @long_test
     async def test_second_backup_writes_little_new_data_but_is_enough_to_restore_all_mail(self) -> None:
         repository = await self.open_repository()
         mails = [message(f"number {number}", text="x" * 70_000) for number in range(10)]
@@ -443,6 +448,7 @@ class BucketTests(BackupCase):
 class BackupCommandTests(unittest.TestCase):
     """The commands, with the embedded PostgreSQL."""
 
+    @long_test
     def test_lost_state_directory_is_restored_by_one_command(self) -> None:
         directory = make_directory(self)
         state, config = directory / "state", directory / "sora.toml"

@@ -71,6 +71,7 @@ class MovedAccountTests(CellCase):
         self.return_to_snapshot("two")
         await self.cells.recover_accounts()
 
+    @long_test
     async def test_revived_account_gets_the_mail_from_after_its_move_once(self) -> None:
         await self.lose_mail_after_a_move()
         for count in (1, 0):
@@ -151,12 +152,14 @@ class MovedAccountTests(CellCase):
         await self.move("two")
         self.assertIsNone(await merge._find_holder(store, ADDRESS))
 
+    @long_test
     async def test_rows_that_a_move_has_left_are_not_marked_and_so_do_not_stop_a_restore(self) -> None:
         await self.move("two")
         self.assertFalse(await self.one.accounts.mark_given_up(self.account, ADDRESS))
 
 
 class AddressTests(CellCase):
+    @long_test
     async def test_address_of_a_later_account_keeps_its_route_and_its_mail_waits_for_the_import(self) -> None:
         await self.lose_eve()
         self.assertEqual(await self.cells.compare_cells(), [])
@@ -169,6 +172,7 @@ class AddressTests(CellCase):
         self.assertIsInstance((await resolve_recipients(self.two.accounts, [EVE]))[0], DeliveryTarget)
         self.assertEqual(self.sql("two", "TABLE awaited_addresses"), [])
 
+    @long_test
     async def test_address_that_an_account_had_lost_is_given_up_because_another_cell_may_have_it(self) -> None:
         eve, alias = await self.two.accounts.create(EVE, HASH, FIRST), "sales@" + EVE.partition("@")[2]
         await self.two.accounts.add_alias(eve, alias)

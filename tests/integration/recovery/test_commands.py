@@ -20,6 +20,7 @@ from sora.servers.admin_api.health import _check_journal
 from sora.storage.postgres.maintenance.journal import UnmergedState
 from tests.integration import warm
 from tests.integration.recovery.installation import ANN, RESTART_POSTGRESQL, InstallationCase
+from tests.long import long_test
 
 DISCARD = ("check", "--repair", "--discard-orphans")
 SUSPEND = ("accounts", "update", "--email", ANN, "--status", "suspended")
@@ -64,6 +65,7 @@ class StateTests(InstallationCase):
         self.sql("ALTER TABLE messages DISABLE TRIGGER USER")
         self.assertIn("messages has disabled triggers", await self.run_command("doctor", "journal", code=1))
 
+    @long_test
     async def test_old_copy_is_reported_and_changes_no_account_and_no_object_until_the_import(self) -> None:
         await self.run_command("backup", "--to", place := str(self.directory / "backups"))
         copy = await self.copy_database()
@@ -102,6 +104,7 @@ class StateTests(InstallationCase):
 
 
 class RehearsalTests(InstallationCase):
+    @long_test
     async def test_rehearsal_beside_the_running_server_changes_no_object_and_contacts_nobody(self) -> None:
         await self.deliver("uploaded", is_uploaded=True)
         await self.write_journal()

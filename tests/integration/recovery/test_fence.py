@@ -172,6 +172,7 @@ class CopyTests(FenceCase):
         self.assertEqual([row.address for row in await self.store.accounts.list_accounts()], [ANN])
         await self.assert_state(DatabaseState.WRITER)
 
+    @long_test
     async def test_old_copy_that_is_brought_forward_brings_back_no_purged_account(self) -> None:
         bob = await self.create_account(BOB)
         await self.write_journal()
@@ -185,6 +186,7 @@ class CopyTests(FenceCase):
         self.assertEqual([row.address for row in await self.store.accounts.list_accounts()], [ANN])
         self.assert_mail("ann inbox old", "ann inbox only here")
 
+    @long_test
     async def test_later_backup_of_a_replaced_database_does_not_take_the_place_of_the_journal(self) -> None:
         await self.fail_over(lambda: self.store.accounts.set_password(self.ann, "{BLF-CRYPT}another"))
         await self.back_up()

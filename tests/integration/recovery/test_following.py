@@ -96,6 +96,7 @@ class LostHostTests(FollowingCase):
         self.assertTrue((await self.read_progress()).is_current)
 
 
+@long_test
 class SealedLostHostTests(LostHostTests):
     settings = BACKUP_KEY + SEALING_KEY
 
@@ -171,6 +172,7 @@ class RestoreFromPlaceTests(FollowingCase):
         await self.restore(is_own_place=True)
         self.assert_mail("ann inbox old", "ann inbox later")
 
+    @long_test
     async def test_restore_warns_of_a_gap_in_the_place_and_stops_before_it(self) -> None:
         for subject in ("first", "second", "third"):
             await self.deliver(subject)
@@ -202,6 +204,7 @@ class RestoreFromPlaceTests(FollowingCase):
         await run_in_host(self.configuration, lambda host, _: RestoreRun(host, chosen).restore_bodies())
         self.assertIn(b"later", await self.stored.get(key))
 
+    @long_test
     async def test_server_finds_the_damaged_body_that_a_restore_has_not_read(self) -> None:
         await self.deliver("later", is_uploaded=True)
         await self.follow()
@@ -222,6 +225,7 @@ class RestoreFromPlaceTests(FollowingCase):
         self.assertEqual(await self.store.stuck_items.summarize(), [])
 
 
+@long_test
 class FormerHostTests(FollowingCase):
     """A successor has taken the place over, and has got the message `there`. The former host is back."""
 
@@ -243,7 +247,6 @@ class FormerHostTests(FollowingCase):
         with mock.patch.object(place_handover, "is_writer_alive", mock.AsyncMock(return_value=False)):
             return await super().restore(**wishes)
 
-    @long_test
     async def test_restore_brings_in_the_state_of_the_successor_and_takes_the_place_back(self) -> None:
         with self.assertRaisesRegex(BackupFailed, "have different mail"):
             await self.restore(replace=True, is_own_place=True, at=LATEST)
@@ -360,6 +363,7 @@ class FollowerTests(FollowingCase):
         await self.restore()
         self.assert_mail("ann inbox old", "ann inbox new")
 
+    @long_test
     async def test_former_host_neither_copies_nor_backs_up_until_it_takes_the_place_back(self) -> None:
         await self.follow(job := self.make_follower())
         await self.copies.put(f"journal/log/000000000/500-{'a' * 12}_start_1", b"")
@@ -432,6 +436,7 @@ class FollowedExpiryTests(FollowingCase):
         await (job := self.make_follower()).step()
         await job._base
 
+    @long_test
     async def test_bodies_stay_exactly_while_a_point_of_the_journal_needs_them(self) -> None:
         await self.follow()
         await self.deliver("in base", is_uploaded=True)
@@ -455,11 +460,13 @@ class FollowedExpiryTests(FollowingCase):
         self.assertEqual(await self.list_copies(), JournalListing({}, {}))
 
 
+@long_test
 class CopiedJournalCheckTests(FollowingCase):
     """The place has three segments with parts, which two backups have seen."""
 
+    part_size = 200
+
     async def fill_installation(self) -> None:
-        self.patch(content, "PART_SIZE", 200)
         await super().fill_installation()
         for subject in ("one", "two", "three"):
             await self.deliver(subject)
@@ -476,7 +483,6 @@ class CopiedJournalCheckTests(FollowingCase):
         await self.copies.put(head := (await self.list_copies()).head.key, b"")
         await self.assert_repair(self.middle, head)
 
-    @long_test
     async def test_backup_replaces_the_part_whose_damage_a_check_has_found(self) -> None:
         part, size, _ = (await self.copies.list_keys(prefix="journal/parts/"))[-1]
         await self.copies.put(part, bytes(size))

@@ -124,6 +124,7 @@ class ExactnessTests(JournalCase):
         # The operator's column has begun the second one.
         self.assertEqual(await self.count_timelines(), 2)
 
+    @long_test
     async def test_segments_that_are_stored_during_a_base_continue_it(self) -> None:
         objects, arrived, released = self.objects, Deferred(), Deferred()
         put = objects.put
@@ -185,6 +186,7 @@ class FailureTests(JournalCase):
         await self.assert_journal_is_exact()
         self.assertEqual(await self.count_timelines(), 1)
 
+    @long_test
     async def test_row_is_recorded_although_it_moves_to_the_table_of_its_day_meanwhile(self) -> None:
         self.sql(LOG_DELIVERIES.format(at="now() + interval '5 days'"))
         take_snapshot = snapshots.SnapshotReader._take_snapshot
@@ -198,6 +200,7 @@ class FailureTests(JournalCase):
         self.patch(snapshots.SnapshotReader, "_take_snapshot", take_and_move)
         await self.assert_journal_is_exact()
 
+    @long_test
     async def test_stored_segment_is_not_forgotten_however_many_later_ones_fail(self) -> None:
         self.patch(snapshots, "_RECENT_ATTEMPTS", 1)
         objects = self.objects
@@ -226,6 +229,7 @@ class FailureTests(JournalCase):
         await self.open_writer(objects=objects).write_segment()
         self.assertFalse(await self.store.journal.has_notes())
 
+    @long_test
     async def test_segment_of_a_node_that_has_hung_does_not_disturb_those_of_another(self) -> None:
         objects, arrived, released = self.objects, Deferred(), Deferred()
         put, slow = objects.put, self.open_writer(await self.open_store(self.name), objects)
@@ -265,10 +269,12 @@ class TimelineTests(JournalCase):
         self.sql("TRUNCATE secrets CASCADE")
         await self.assert_begins_timeline()
 
+    @long_test
     async def test_migration_begins_a_timeline(self) -> None:
         self.sql("UPDATE schema_functions SET version = version + 1")
         await self.assert_begins_timeline()
 
+    @long_test
     async def test_too_many_notes_are_dropped_and_begin_a_timeline(self) -> None:
         await self.deliver("later")
         self.patch(watch_module, "LAG_MAX", -1.0)
@@ -279,6 +285,7 @@ class TimelineTests(JournalCase):
         self.assertEqual(self.sql("SELECT count(*) FROM journal_notes"), [(1,)])
         await self.assert_begins_timeline()
 
+    @long_test
     async def test_object_store_that_loses_the_journal_under_a_running_server_gets_a_new_one(self) -> None:
         await self.stored.delete(await self.list_keys(names.JOURNAL_PREFIX))
         await self.deliver("later")
@@ -297,18 +304,19 @@ class JobTests(JournalCase):
 
     async def test_segment_waits_for_an_upload_only_until_its_oldest_change_is_an_interval_old(self) -> None:
         pauses: list[float] = []
-        keeper = keeper_module.JournalKeeper(self.store, self.open_writer(), reactor=reactor, interval=5, keep=86_400)
+        keeper = keeper_module.JournalKeeper(self.store, self.open_writer(), reactor=reactor, interval=50, keep=86_400)
         await keeper.step()
         self.patch(keeper_module, "aio", mock.Mock(wraps=aio, sleep=lambda _, seconds: succeed(pauses.append(seconds))))
         await self.deliver("staged")
-        self.sql("UPDATE journal_notes SET noted_at = now() - interval '3 s'")
+        self.sql("UPDATE journal_notes SET noted_at = now() - interval '20 s'")
         await keeper.step()
         self.sql("DELETE FROM staged_bodies")
         await keeper.step()
         [pause] = pauses
-        self.assertLessEqual(pause, 2)
+        self.assertLessEqual(pause, 30)
         self.assertFalse(await self.store.journal.has_notes())
 
+    @long_test
     async def test_lost_base_is_noticed_and_replaced(self) -> None:
         await self.stored.delete(await self.list_keys(names.BASES_PREFIX))
         await self.run_watch()

@@ -13,6 +13,7 @@ from sora.storage.postgres.schema.migrate import migrate_database
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import message, new_message
 from tests.integration.database import PORT, DatabaseTests, binaries, server
+from tests.long import long_test
 
 PAGE = Path(__file__).resolve().parents[3] / "docs" / "reference" / "other-backup-tools.md"
 
@@ -53,6 +54,7 @@ class RestoreTests(DatabaseTests):
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
     # Covers P1 of docs/develop/test-cases.md.
+    @long_test
     async def test_pg_restore_into_a_freshly_migrated_database_brings_back_all_mail(self) -> None:
         account = await self.store.accounts.create("a@example.org", "hash", [NewMailbox("INBOX")])
         inbox = (await self.store.mailboxes.find(account, "INBOX")).id

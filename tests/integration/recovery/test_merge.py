@@ -50,6 +50,7 @@ class LaterMailTests(MergeCase):
         self.assertIn("has more readers", str((await self.import_objects()).notices))
         self.assert_mail("ann inbox old", "ann team (later) private")
 
+    @long_test
     async def test_mail_that_a_full_quota_has_refused_comes_later_and_no_deleted_mail_with_it(self) -> None:
         await self.take_snapshot()
         await self.create_account(BOB)
@@ -69,6 +70,7 @@ class LaterMailTests(MergeCase):
         self.assert_mail("ann inbox refused", "bob inbox welcome")
         await self.assert_state(DatabaseState.WRITER)
 
+    @long_test
     async def test_dry_run_changes_nothing_and_one_address_brings_only_its_account(self) -> None:
         await self.take_snapshot()
         await self.deliver("later")
@@ -133,6 +135,7 @@ class LaterMailTests(MergeCase):
         self.assertIn(f"{ANN}: it is deleted", str(total.notices))
         self.assertEqual(self.sql("SELECT deleted_at > now() - interval '1 day' FROM accounts WHERE id > 0"), [(True,)])
 
+    @long_test
     async def test_import_ends_the_waiting_beside_a_damaged_segment_only_if_the_operator_accepts_that(self) -> None:
         await self.take_snapshot()
         await self.deliver("readable")
@@ -195,6 +198,7 @@ class ImportedMailboxTests(MergeCase):
     def rename(self, old: str, new: str) -> None:
         self.sql("UPDATE mailboxes SET name = %s WHERE name = %s", (new, old))
 
+    @long_test
     async def test_mailboxes_that_have_swapped_names_get_their_own_later_mail(self) -> None:
         await self.take_snapshot()
         for subject, name in (("shared", "Team"), ("private", "Work"), ("later", "INBOX")):
@@ -371,6 +375,7 @@ class PassedAddressTests(MergeCase):
         self.assertIn(f"mail for {ANN} is forwarded to thief@example.net again", warnings)
 
 
+@long_test
 class EarlyAccountTests(MergeCase):
     """The operator creates accounts in a new database before the import."""
 
@@ -388,7 +393,6 @@ class EarlyAccountTests(MergeCase):
         self.assertEqual(await self.read_password(), "{BLF-CRYPT}new")
         await self.assert_state(DatabaseState.WRITER)
 
-    @long_test
     async def test_early_account_with_a_disputed_or_deleted_address_inherits_no_mail(self) -> None:
         await self.store.accounts.mark_given_up(self.ann, ANN)
         bob = await self.create_account(BOB)

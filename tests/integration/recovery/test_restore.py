@@ -66,6 +66,7 @@ class LostDatabaseTests(InstallationCase):
         self.assertEqual((await self.import_objects(owner=ANN)).messages, 0)
         self.assert_mail()
 
+    @long_test
     async def test_import_names_a_missing_body_which_is_readable_once_it_arrives(self) -> None:
         await self.deliver("late", is_uploaded=True)
         await self.write_journal()
@@ -120,7 +121,14 @@ class LostDatabaseTests(InstallationCase):
 
 
 class ReplacedDatabaseTests(InstallationCase):
+    async def test_restore_keeps_later_mail_and_brings_no_deleted_mail_or_purged_account(self) -> None:
+        await self.assert_later_mail_is_kept(restore_count=1)
+
+    @long_test
     async def test_two_restores_keep_later_mail_once_and_bring_no_deleted_mail_or_purged_account(self) -> None:
+        await self.assert_later_mail_is_kept(restore_count=2)
+
+    async def assert_later_mail_is_kept(self, *, restore_count: int) -> None:
         await self.back_up()
         work = await self.store.mailboxes.create(self.ann, NewMailbox("Work"))
         await self.store.messages.move((await self.find_mailbox()).id, [1], work.id, NOBODY)
@@ -133,7 +141,7 @@ class ReplacedDatabaseTests(InstallationCase):
         await self.write_journal()
         await self.expunge("deleted")
         self.purge_account(gone)
-        for _ in range(2):
+        for _ in range(restore_count):
             result = await self.restore(replace=True)
             self.assert_mail("ann inbox later", "ann inbox old", "ann work filed", "bob inbox welcome")
             self.assertEqual([row.address for row in await self.store.accounts.list_accounts()], [ANN, BOB])
@@ -145,6 +153,7 @@ class ReplacedDatabaseTests(InstallationCase):
         self.assertEqual((await self.import_objects()).messages, 0)
         await self.assert_state(DatabaseState.WRITER)
 
+    @long_test
     async def test_moment_between_two_segments_undoes_a_later_deletion_and_keeps_later_mail(self) -> None:
         await self.deliver("deleted by mistake")
         moment = await self.write_journal()
@@ -158,6 +167,7 @@ class ReplacedDatabaseTests(InstallationCase):
         await self.restore(at=moment, replace=True)
         self.assert_mail("ann inbox old", "ann inbox deleted by mistake", "ann inbox later")
 
+    @long_test
     async def test_latest_point_replaces_an_old_copy_whose_own_mail_is_saved(self) -> None:
         copy = await self.copy_database()
         await self.deliver("of the writer")
@@ -177,6 +187,7 @@ class ReplacedDatabaseTests(InstallationCase):
         await self.restore(at=LATEST, replace=True)
         self.assert_mail("ann inbox later")
 
+    @long_test
     async def test_mail_that_was_left_out_stays_out_in_the_next_restore_until_an_import(self) -> None:
         await self.back_up()
         await self.deliver("left out")
@@ -247,6 +258,12 @@ class ReplacedDatabaseTests(InstallationCase):
 
 
 class ReplacedDatabaseGuardTests(InstallationCase):
+    async def test_database_with_accounts_is_replaced_only_on_request(self) -> None:
+        with self.assertRaisesRegex(BackupFailed, "--replace replaces all of them"):
+            await self.restore()
+        self.assert_mail("ann inbox old")
+
+    @long_test
     async def test_later_mail_returns_although_an_old_segment_is_damaged(self) -> None:
         await self.back_up()
         await self.deliver("later")
@@ -255,6 +272,7 @@ class ReplacedDatabaseGuardTests(InstallationCase):
         await self.restore(replace=True)
         self.assert_mail("ann inbox old", "ann inbox later")
 
+    @long_test
     async def test_dropped_table_does_not_become_part_of_the_last_point(self) -> None:
         self.sql("DROP TABLE messages CASCADE")
         with self.assertRaisesRegex(BackupFailed, "lacks the table messages"):
@@ -262,6 +280,7 @@ class ReplacedDatabaseGuardTests(InstallationCase):
         await self.restore(replace=True, at=LATEST)
         self.assert_mail("ann inbox old")
 
+    @long_test
     async def test_latest_point_has_the_changes_that_only_the_replaced_database_had(self) -> None:
         await self.expunge("old")
         await self.restore(replace=True, at=LATEST)
@@ -318,6 +337,7 @@ class NumberTests(InstallationCase):
         self.assertGreater(await self.deliver("new"), 90_000_000)
 
 
+@long_test
 class InterruptionTests(InstallationCase):
     async def assert_repetition_completes(self, owner: type, step: str, *, replace: bool = False) -> None:
         await self.back_up()
@@ -335,30 +355,24 @@ class InterruptionTests(InstallationCase):
         with self.assertRaisesRegex(BackupFailed, "--replace"):
             await self.restore()
 
-    @long_test
     async def test_restore_is_repeated_after_an_interruption_of_the_loading(self) -> None:
         await self.assert_repetition_completes(DumpLoader, "commit", replace=True)
 
-    @long_test
     async def test_restore_is_continued_before_it_has_recorded_the_other_states(self) -> None:
         await self.assert_repetition_completes(PostgresJournal, "save_unmerged_state")
 
-    @long_test
     async def test_restore_is_continued_before_it_has_compared_the_addresses(self) -> None:
         await self.assert_repetition_completes(StateMerge, "review_addresses")
 
     async def test_restore_is_continued_after_half_of_the_merge(self) -> None:
         await self.assert_repetition_completes(StateMerge, "_report_account")
 
-    @long_test
     async def test_restore_is_repeated_from_the_start_after_half_of_the_merge(self) -> None:
         await self.assert_repetition_completes(StateMerge, "_report_account", replace=True)
 
-    @long_test
     async def test_restore_is_continued_before_it_has_begun_its_timeline(self) -> None:
         await self.assert_repetition_completes(TakeOver, "begin_timeline")
 
-    @long_test
     async def test_database_that_is_lost_again_before_its_base_returns_from_the_earlier_timeline(self) -> None:
         await self.deliver("later")
         await self.write_journal()
@@ -374,7 +388,6 @@ class InterruptionTests(InstallationCase):
         await self.import_objects(accepts_missing_parts=True)
         self.assert_mail("ann inbox old", "ann inbox later")
 
-    @long_test
     async def test_import_into_an_empty_database_is_continued_by_the_next(self) -> None:
         await self.lose_database()
         with mock.patch.object(TakeOver, "run", side_effect=InterruptedError), self.assertRaises(InterruptedError):
@@ -412,6 +425,7 @@ class DamagedJournalTests(InstallationCase):
         await self.stored.delete([self.keys[1]])
         await self.assert_only_the_operator_gives_up("lacks the segment")
 
+    @long_test
     async def test_damaged_segment_is_given_up_only_by_the_operator(self) -> None:
         await self.stored.put(self.keys[1], (await self.stored.get(self.keys[1]))[:-1])
         await self.assert_only_the_operator_gives_up("is damaged")
@@ -432,6 +446,7 @@ class DamagedJournalTests(InstallationCase):
         await self.stored.put(first, await self.stored.get(second))
         await self.assert_only_the_operator_gives_up("which is damaged")
 
+    @long_test
     async def test_older_base_replaces_a_damaged_one(self) -> None:
         await self.write_base()
         await self.stored.put((await self.list_keys(names.BASES_PREFIX))[-1], b"damaged")

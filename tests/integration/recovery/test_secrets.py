@@ -50,6 +50,7 @@ class BackupKeyTests(SecretCase):
         for secret in (HASH.encode(), SECRET.encode(), await self.store.accounts.read_salt_key()):
             self.assertNotIn(secret, clear)
 
+    @long_test
     async def test_key_of_the_backups_opens_the_secrets(self) -> None:
         await self.assert_secrets_return()
 
@@ -79,6 +80,7 @@ class SealingKeyTests(SecretCase):
         with self.assertRaisesRegex(BackupFailed, "wrong signature"):
             await self.import_objects()
 
+    @long_test
     async def test_journal_that_no_sealing_key_vouches_for_is_loaded_only_on_request(self) -> None:
         await self.stored.delete(await self.list_keys(names.KEYS_PREFIX))
         await self.lose_database()
@@ -96,6 +98,7 @@ class SealingKeyTests(SecretCase):
         self.assertEqual(await self.store.accounts.list_accounts(), [])
 
 
+@long_test
 class KeylessTests(SecretCase):
     settings = ""
 

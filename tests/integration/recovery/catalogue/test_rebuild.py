@@ -31,6 +31,7 @@ from sora.storage.seal import SealingKeyMissing
 from tests.integration.database import DatabaseTests
 from tests.integration.recovery.catalogue.contents import describe_accounts
 from tests.integration.recovery.catalogue.saved_bucket import DATABASE, EXPECTED, SavedBucket
+from tests.long import long_test
 
 ANNA, BOB, DESK, OLGA, PAT, SALES, SUE, TEAM = (
     f"{name}@example.org" for name in ("anna", "bob", "desk", "olga", "pat", "sales", "sue", "team")
@@ -115,6 +116,7 @@ class WholeBucketTests(RebuildCase):
         self.assertEqual(await self.describe(), {ANNA: ACCOUNTS[ANNA]})
         self.assertEqual(total.problems, ["dan@example.org: the object store knows no such account"])
 
+    @long_test
     async def test_body_without_an_owner_goes_only_to_the_recovery_account(self) -> None:
         self.assertEqual((await self.rebuild()).unclaimed, 1)
         total = await self.rebuild(owner=OLGA)
@@ -139,6 +141,7 @@ class OwnerTests(RebuildCase):
         self.assertNotIn(OLGA, accounts)
         self.assertNotRegex(json.dumps(accounts), "Olga|first Pat|for Dan")
 
+    @long_test
     async def test_account_in_advance_gets_its_mail_and_its_place_in_a_list(self) -> None:
         row = await self.create_in_advance(BOB)
         await self.rebuild()
@@ -176,6 +179,7 @@ class OwnerTests(RebuildCase):
 
 
 class RepetitionTests(RebuildCase):
+    @long_test
     async def test_runs_that_are_interrupted_again_and_again_give_the_same_result(self) -> None:
         self.patch(mailboxes, "BATCH_SIZE", 3)
         insert, calls = self.store.messages.insert, []
@@ -192,6 +196,7 @@ class RepetitionTests(RebuildCase):
         await self.rebuild()
         self.assertEqual(await self.describe(), ACCOUNTS)
 
+    @long_test
     async def test_repetition_brings_back_neither_deleted_mail_nor_a_purged_account(self) -> None:
         await self.rebuild()
         inbox = await self.store.mailboxes.find((await self.store.accounts.read_account(BOB)).id, "INBOX")
@@ -201,6 +206,7 @@ class RepetitionTests(RebuildCase):
         self.assertEqual((await self.rebuild()).messages, 0)
         self.assertEqual(await self.describe(), before)
 
+    @long_test
     async def test_bodies_that_arrive_before_a_repetition_are_stored_once(self) -> None:
         # The catalogue has the first message, and only its label describes the second one.
         hidden = [self.bucket.hide_body(line) for line in BOBS_INBOX["messages"][2:]]
@@ -236,6 +242,7 @@ class DamageTests(RebuildCase):
         # Labels and the supplement have all messages of this part.
         self.assertEqual((await self.describe())[BOB]["mailboxes"]["INBOX"], BOBS_INBOX)
 
+    @long_test
     async def test_damaged_record_is_refused_and_then_leaves_out_only_accounts_without_a_record(self) -> None:
         await self.objects.put(BOBS_RECORD, b"{")
         total = await self.rebuild()
@@ -244,6 +251,7 @@ class DamageTests(RebuildCase):
         total, accounts = await self.rebuild(accepts_missing_parts=True), await self.describe()
         self.assertEqual((total.complete, BOB in accounts, accounts[ANNA]), (False, False, ACCOUNTS[ANNA]))
 
+    @long_test
     async def test_refused_body_is_not_given_up_and_holds_up_no_account(self) -> None:
         get, refused = self.objects.get, []
 
@@ -264,6 +272,7 @@ class DamageTests(RebuildCase):
             await self.rebuild()
         self.assertEqual(await self.describe(), {})
 
+    @long_test
     async def test_accepted_loss_of_a_sealing_key_rebuilds_the_rest_and_stays_incomplete(self) -> None:
         self.objects = read_bodies_in(self.bucket.stored, parse_configuration(""), reactor)
         total, accounts = await self.rebuild(accepts_missing_parts=True), await self.describe()

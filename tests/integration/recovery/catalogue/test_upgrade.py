@@ -30,6 +30,7 @@ def list_messages(accounts: dict[str, dict[str, object]]) -> dict[str, list[str]
 
 class UpgradeTests(InstallationCase):
     settings = SEALING_KEY
+    has_account = False
 
     async def fill_installation(self) -> None:
         self.bucket = SavedBucket(self)
@@ -46,6 +47,7 @@ class UpgradeTests(InstallationCase):
         await self.create_account(BOB)
         await self.deliver("present", to=BOB)
 
+    @long_test
     async def test_new_database_waits_and_is_rebuilt_and_the_catalogue_stays_until_all_mail_has_an_owner(self) -> None:
         await self.assert_state(DatabaseState.WAITING)
         self.assertEqual((await self.import_objects()).unclaimed, 1)
@@ -78,6 +80,7 @@ class UpgradeTests(InstallationCase):
         await self.import_objects()
         self.assertEqual(await describe_accounts(self.store, self.objects), EXPECTED["accounts"])
 
+    @long_test
     async def test_catalogue_that_an_earlier_release_has_written_after_the_journal_is_merged(self) -> None:
         await self.become_its_database()
         await self.write_journal()
@@ -87,6 +90,7 @@ class UpgradeTests(InstallationCase):
         await self.import_objects()
         self.assertGreater(len(await self.store.accounts.list_accounts()), 1)
 
+    @long_test
     async def test_backup_from_before_the_journal_gets_its_later_mail_from_the_catalogue(self) -> None:
         await self.import_objects(only=frozenset({BOB}))
         self.sql(LOSE_LATER_MAIL)
