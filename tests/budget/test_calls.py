@@ -27,6 +27,7 @@ from sora.storage.postgres.connection.primary_watch import PrimaryWatch
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.mail.message_insertion import MessageInserter
 from sora.storage.postgres.sql_store import StoragePolicy
+from tests.blocking_store import BlockingPool
 from tests.contract.mail import new_message
 from tests.dialogs.connections import MemoryClient
 from tests.dialogs.script import Account, Dialog, make_numbered_message
@@ -47,7 +48,7 @@ CALLS: Final = {
     "a row of a listing with ENVELOPE": 0.41,
     "a whole message from memory": 3.1,
     "a message found by its flags": 0.0,
-    # Includes the calls of the memory store, as does the delivery.
+    # Includes the calls of the store, as does the delivery.
     "a message whose flags are changed": 10.0,
     "a delivery": 901.1,
     # From the message to the statement, and from the rows to the result. Three values are written as JSON.
@@ -59,32 +60,37 @@ CALLS: Final = {
 MAIL: Final = b"Subject: x\r\n\r\nx\r\n"
 COMMAND_CALLS: Final = {
     # From the received octets to the sent ones, for single commands in a mailbox of one message. Includes the calls
-    # of the memory store.
-    b"NOOP": 57,
-    b"STATUS INBOX (MESSAGES UNSEEN)": 75,
-    b'LIST "" "*"': 156,
+    # of the store.
+    b"NOOP": 48,
+    b"STATUS INBOX (MESSAGES UNSEEN)": 57,
+    b'LIST "" "*"': 109,
     b"SELECT INBOX": 105,
     b"FETCH 1 (UID FLAGS)": 107,
     b"FETCH 1 (UID BODY.PEEK[])": 156,
     b"FETCH 1 (FLAGS ENVELOPE)": 126,
     b"FETCH 1 (FLAGS BODY.PEEK[HEADER])": 133,
     b"SEARCH UNSEEN": 175,
-    b"EXPUNGE": 133,
+    b"EXPUNGE": 169,
     b"STORE 1 -FLAGS.SILENT (\\Deleted)": 228,
-    b"APPEND Sent {%d+}\r\n%b" % (len(MAIL), MAIL): 494,
+    b"APPEND Sent {%d+}\r\n%b" % (len(MAIL), MAIL): 412,
     b"IDLE\r\nDONE": 161,
     b"LOGOUT": 138,
 }
 
 
 def count_calls(work: Callable[[], object]) -> int:
-    """Return how many functions are called by `work`."""
-    calls = 0
+    """Return how many functions are called by `work`. The database connections of a `BlockingStore` do not count."""
+    calls, waiting_frame = 0, None
 
     def count(frame: Any, event: str, argument: Any) -> None:
-        nonlocal calls
-        if event in ("call", "c_call"):
+        nonlocal calls, waiting_frame
+        if waiting_frame is not None:
+            if frame is waiting_frame and event == "return":
+                waiting_frame = None
+        elif event in ("call", "c_call"):
             calls += 1
+            if frame.f_code is BlockingPool.query.__code__:
+                waiting_frame = frame
 
     before = sys.getprofile()
     sys.setprofile(count)
@@ -167,9 +173,9 @@ class CallTests(unittest.SynchronousTestCase):
             self.assertLess(calls, budget * TOLERANCE, f"{command!r}: counted {calls}")
 
     def test_imap_reconnect_with_qresync_meets_its_performance_budget(self) -> None:
-        # An empty mailbox: the memory store counts its messages one by one.
         factory = self.world.imap()
-        select = b"c SELECT INBOX (QRESYNC (1 1 1:1000))"
+        validity = self.successResultOf(self.world.store.mailboxes.find(self.account, "INBOX")).uid_validity
+        select = b"c SELECT INBOX (QRESYNC (%d 1 1:1000))" % validity
 
         def connect(times: int) -> None:
             for _ in range(times):

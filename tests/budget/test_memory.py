@@ -27,11 +27,10 @@ from sora.net.timer_wheel import TimerWheel
 from sora.servers.imap.fetch_items import format_flags_column
 from sora.storage.disk.cache import _append_records, _open_segments, _read_locations
 from sora.storage.interfaces.model import MailboxRow, OpenedMailbox, PackedMessages
+from sora.storage.postgres.feed.listeners import FeedListeners
 from tests.dialogs.connections import PEER, MemoryTransport
 from tests.dialogs.script import Account, Dialog
 from tests.dialogs.world import MemoryDialogServer
-from tests.memory.state import MemoryState
-from tests.memory.store import MemoryFeed
 from tests.unit.net.test_timer_wheel import Member
 
 Made = TypeVar("Made")
@@ -190,11 +189,7 @@ class LargeMailboxStore:
 
 class ViewTests(unittest.SynchronousTestCase):
     def test_selecting_a_large_mailbox_uses_little_memory_per_message_and_session(self) -> None:
-        from twisted.internet.task import Clock
-
-        mailbox_states = MailboxStateCache(
-            LargeMailboxStore(), MemoryFeed(MemoryState(Clock())), read_early_max=MESSAGES
-        )
+        mailbox_states = MailboxStateCache(LargeMailboxStore(), FeedListeners(), read_early_max=MESSAGES)
 
         def opened() -> object:
             return self.successResultOf(

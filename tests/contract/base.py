@@ -1,7 +1,7 @@
 """The base class of all contract suites: a new store with one account, and methods that act on it.
 
-A concrete test class inherits from a suite and from `twisted.trial.unittest.TestCase`, and implements `make_store` and,
-if possible, `set_uid_next`. The suites use only the interfaces, and wait for each answer.
+A test class of `test_postgres_store.py` inherits from a suite, from a class that makes the store, and from trial's
+`TestCase`. The suites use only the interfaces, and wait for each answer.
 """
 
 from collections.abc import Sequence

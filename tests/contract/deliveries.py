@@ -11,14 +11,14 @@ from tests.contract.base import ADDRESS, HASH, StoreContract
 from tests.contract.mail import new_message
 
 
-class DeliveriesContract(StoreContract):
-    """Records of deliveries can be searched."""
+class DeliveriesCase(StoreContract):
+    """Makes and finds records of deliveries."""
 
     now: datetime
 
     async def setUp(self) -> None:
         await super().setUp()
-        # Use the store's clock, because tests control that of the memory store.
+        # Use the store's clock, because most tests control it.
         self.now = (await self.store.accounts.read_account(ADDRESS)).created_at
 
     def delivery(self, stored: InsertedMessage | None = None, **different: Any) -> Delivery:
@@ -47,6 +47,10 @@ class DeliveriesContract(StoreContract):
             one.delivery.queue_id
             for one in await self.store.deliveries.list_deliveries(DeliveryQuery(**sought), limit=9)
         ]
+
+
+class DeliveriesContract(DeliveriesCase):
+    """Records of deliveries can be searched."""
 
     async def test_delivery_log_shows_which_mailbox_holds_the_message_now(self) -> None:
         deliveries = self.store.deliveries

@@ -7,14 +7,16 @@ from twisted.trial import unittest
 from sora.aio import sleep
 from sora.core import limits
 from sora.core.errors import LimitReached
+from sora.core.events import FeedLost
 from sora.core.ids import MailboxId
 from sora.storage.interfaces.deliveries import DeliveryQuery
 from sora.storage.interfaces.mail_store import MailStore
-from sora.storage.interfaces.model import NewMailbox
+from sora.storage.interfaces.model import NewMailbox, RetryCheck
 from sora.storage.postgres.connection.change_page import ChangePage
 from sora.storage.postgres.mail.retention import MessageAgeLimits
 from sora.storage.postgres.sql_store import StoragePolicy
 from sora.storage.postgres.store import PostgresStore
+from tests.blocking_store import BlockingStore, TickingClock
 from tests.contract.account_changes import AccountChangesContract
 from tests.contract.accounts import AccountsContract
 from tests.contract.annotations import AnnotationsContract
@@ -28,11 +30,12 @@ from tests.contract.certificates import CertificatesContract
 from tests.contract.contacts import ContactsContract
 from tests.contract.credentials import CredentialsContract
 from tests.contract.deleted_mail import DeletedMailContract
-from tests.contract.deliveries import DeliveriesContract
+from tests.contract.deliveries import DeliveriesCase, DeliveriesContract
 from tests.contract.departures import DeparturesContract
 from tests.contract.descriptions import DescriptionsContract
 from tests.contract.feed import FeedContract
 from tests.contract.forwards import ForwardsContract
+from tests.contract.mail import message, new_message
 from tests.contract.mailbox_events import MailboxEventsContract
 from tests.contract.mailboxes import MailboxesContract
 from tests.contract.masters import MastersContract
@@ -63,8 +66,23 @@ from tests.integration.database import migrated, server
 from tests.notices import wait_for_notices
 
 
+class BlockingStoreSetup(StoreContract):
+    """Creates stores whose calls block, with a clock that tests control."""
+
+    async def make_store(self) -> MailStore:
+        self.clock = TickingClock()
+        self.clock.advance(1_800_000_000)
+        return BlockingStore(self.clock, quota=self.defaults)
+
+    async def wait_for_notices(self) -> None:
+        """Return at once: the feed announces a change before the call returns."""
+
+    async def set_uid_next(self, mailbox: MailboxId, number: int) -> None:
+        self.store.sql("UPDATE mailboxes SET uid_next = %s WHERE id = %s", (number, mailbox))
+
+
 class PostgresStoreSetup(StoreContract):
-    """Creates stores with a new database."""
+    """Creates stores on the reactor, with their own pool, feed and timers, and with the real time."""
 
     async def make_store(self) -> MailStore:
         server().reuse_connections(self)
@@ -83,47 +101,47 @@ class PostgresStoreSetup(StoreContract):
         server().execute(self.database_name, "UPDATE mailboxes SET uid_next = %s WHERE id = %s", (number, int(mailbox)))
 
 
-class PostgresAccountsTests(PostgresStoreSetup, AccountsContract, unittest.TestCase):
+class PostgresAccountsTests(BlockingStoreSetup, AccountsContract, unittest.TestCase):
     """Accounts in PostgreSQL."""
 
 
-class PostgresCredentialsTests(PostgresStoreSetup, CredentialsContract, unittest.TestCase):
+class PostgresCredentialsTests(BlockingStoreSetup, CredentialsContract, unittest.TestCase):
     """Credentials in PostgreSQL."""
 
 
-class PostgresMastersTests(PostgresStoreSetup, MastersContract, unittest.TestCase):
+class PostgresMastersTests(BlockingStoreSetup, MastersContract, unittest.TestCase):
     """Masters in PostgreSQL."""
 
 
-class PostgresSignInsTests(PostgresStoreSetup, SignInsContract, unittest.TestCase):
+class PostgresSignInsTests(BlockingStoreSetup, SignInsContract, unittest.TestCase):
     """The end of sign-ins, and links with providers, in PostgreSQL."""
 
 
-class PostgresSecondFactorsTests(PostgresStoreSetup, SecondFactorsContract, unittest.TestCase):
+class PostgresSecondFactorsTests(BlockingStoreSetup, SecondFactorsContract, unittest.TestCase):
     """Second factors in PostgreSQL."""
 
 
-class PostgresSessionsTests(PostgresStoreSetup, SessionsContract, unittest.TestCase):
+class PostgresSessionsTests(BlockingStoreSetup, SessionsContract, unittest.TestCase):
     """Sessions of the user API in PostgreSQL."""
 
 
-class PostgresForwardsTests(PostgresStoreSetup, ForwardsContract, unittest.TestCase):
+class PostgresForwardsTests(BlockingStoreSetup, ForwardsContract, unittest.TestCase):
     """Forwards in PostgreSQL."""
 
 
-class PostgresVacationsTests(PostgresStoreSetup, VacationsContract, unittest.TestCase):
+class PostgresVacationsTests(BlockingStoreSetup, VacationsContract, unittest.TestCase):
     """Automatic replies in PostgreSQL."""
 
 
-class PostgresApiKeysTests(PostgresStoreSetup, ApiKeysContract, unittest.TestCase):
+class PostgresApiKeysTests(BlockingStoreSetup, ApiKeysContract, unittest.TestCase):
     """Keys of the HTTP API in PostgreSQL."""
 
 
-class PostgresCertificatesTests(PostgresStoreSetup, CertificatesContract, unittest.TestCase):
+class PostgresCertificatesTests(BlockingStoreSetup, CertificatesContract, unittest.TestCase):
     """Certificates in PostgreSQL."""
 
 
-class PostgresMailboxesTests(PostgresStoreSetup, MailboxesContract, unittest.TestCase):
+class PostgresMailboxesTests(BlockingStoreSetup, MailboxesContract, unittest.TestCase):
     """Mailboxes in PostgreSQL."""
 
     async def test_only_imported_mailboxes_have_a_limited_number_of_former_names(self) -> None:
@@ -138,24 +156,38 @@ class PostgresMailboxesTests(PostgresStoreSetup, MailboxesContract, unittest.Tes
         await self.store.mailboxes.rename(self.account, "Work", "Done")
 
 
-class PostgresMessagesTests(PostgresStoreSetup, MessagesContract, unittest.TestCase):
+class PostgresMessagesTests(BlockingStoreSetup, MessagesContract, unittest.TestCase):
     """Messages in PostgreSQL."""
 
+    # Covers D3 of docs/develop/test-cases.md.
+    async def test_same_mail_is_stored_again_after_the_deduplication_window_has_passed(self) -> None:
+        raw = message("Again")
+        for moment, duplicate in ((0, False), (3599, True), (2, False), (10, True)):
+            self.clock.advance(moment)
+            (done,) = await self.insert(new_message(self.inbox, raw, retry_check=RetryCheck("Delivered-To: a", 3600.0)))
+            self.assertEqual(done.is_duplicate, duplicate)
 
-class PostgresOrderTests(PostgresStoreSetup, OrderContract, unittest.TestCase):
+
+class PostgresOrderTests(BlockingStoreSetup, OrderContract, unittest.TestCase):
     """Orders and threads in PostgreSQL."""
 
 
-class PostgresSearchTests(PostgresStoreSetup, SearchContract, unittest.TestCase):
+class PostgresSearchTests(BlockingStoreSetup, SearchContract, unittest.TestCase):
     """Searches in PostgreSQL."""
 
 
-class PostgresPacksTests(PostgresStoreSetup, PacksContract, unittest.TestCase):
+class PostgresPacksTests(BlockingStoreSetup, PacksContract, unittest.TestCase):
     """Packs in PostgreSQL."""
 
 
-class PostgresBodiesTests(PostgresStoreSetup, BodiesContract, unittest.TestCase):
+class PostgresBodiesTests(BlockingStoreSetup, BodiesContract, unittest.TestCase):
     """Bodies in PostgreSQL."""
+
+    async def test_upload_queue_reports_the_age_of_its_oldest_message_body(self) -> None:
+        await self.stage()
+        self.clock.advance(90)
+        await self.stage()
+        self.assertAlmostEqual((await self.store.bodies.read_upload_backlog())[2], 90.0, places=2)
 
 
 class PostgresTrailTests(PostgresStoreSetup, AuditTrailContract, unittest.TestCase):
@@ -175,11 +207,11 @@ class PostgresTrailTests(PostgresStoreSetup, AuditTrailContract, unittest.TestCa
         )
 
 
-class PostgresUploadsTests(PostgresStoreSetup, UploadsContract, unittest.TestCase):
+class PostgresUploadsTests(BlockingStoreSetup, UploadsContract, unittest.TestCase):
     """Failed uploads in PostgreSQL."""
 
 
-class PostgresDeliveriesTests(PostgresStoreSetup, DeliveriesContract, unittest.TestCase):
+class PostgresDeliveriesTests(BlockingStoreSetup, DeliveriesContract, unittest.TestCase):
     """Records of deliveries in PostgreSQL."""
 
     async def test_entry_of_an_earlier_program_names_only_an_unambiguous_mailbox_of_its_account(self) -> None:
@@ -197,6 +229,10 @@ class PostgresDeliveriesTests(PostgresStoreSetup, DeliveriesContract, unittest.T
         [found] = await self.store.deliveries.list_deliveries(DeliveryQuery(), limit=9)
         self.assertEqual(found.mailbox, "Work")
 
+
+class PostgresPartitionTests(PostgresStoreSetup, DeliveriesCase, unittest.TestCase):
+    """Records of deliveries beside another transaction."""
+
     async def test_delivery_log_accepts_an_entry_while_its_daily_partition_is_being_created(self) -> None:
         # Another test may have created the partitions of the coming days.
         server().execute(self.database_name, "SELECT keep_days('deliveries', -864000, -1)")
@@ -212,100 +248,111 @@ class PostgresDeliveriesTests(PostgresStoreSetup, DeliveriesContract, unittest.T
         self.assertEqual(await self.trace(), ["now"])
 
 
-class PostgresStuckItemsTests(PostgresStoreSetup, StuckItemsContract, unittest.TestCase):
+class PostgresStuckItemsTests(BlockingStoreSetup, StuckItemsContract, unittest.TestCase):
     """The stuck items of jobs."""
 
 
-class PostgresUploadedBlobsTests(PostgresStoreSetup, UploadedBlobsContract, unittest.TestCase):
+class PostgresUploadedBlobsTests(BlockingStoreSetup, UploadedBlobsContract, unittest.TestCase):
     """Uploaded blobs."""
 
 
-class PostgresDeparturesTests(PostgresStoreSetup, DeparturesContract, unittest.TestCase):
+class PostgresDeparturesTests(BlockingStoreSetup, DeparturesContract, unittest.TestCase):
     """Messages that have left their mailboxes."""
 
 
-class PostgresThreadLinksTests(PostgresStoreSetup, ThreadLinksContract, unittest.TestCase):
+class PostgresThreadLinksTests(BlockingStoreSetup, ThreadLinksContract, unittest.TestCase):
     """The links between messages."""
 
 
-class PostgresContactsTests(PostgresStoreSetup, ContactsContract, unittest.TestCase):
+class PostgresContactsTests(BlockingStoreSetup, ContactsContract, unittest.TestCase):
     """Address books and their cards."""
 
 
-class PostgresObjectChangesTests(PostgresStoreSetup, ObjectChangesContract, unittest.TestCase):
+class PostgresObjectChangesTests(BlockingStoreSetup, ObjectChangesContract, unittest.TestCase):
     """Identities, and the log of changes."""
 
 
-class PostgresPushSubscriptionsTests(PostgresStoreSetup, PushSubscriptionsContract, unittest.TestCase):
+class PostgresPushSubscriptionsTests(BlockingStoreSetup, PushSubscriptionsContract, unittest.TestCase):
     """Push subscriptions."""
 
 
-class PostgresAccountChangesTests(PostgresStoreSetup, AccountChangesContract, unittest.TestCase):
+class PostgresAccountChangesTests(BlockingStoreSetup, AccountChangesContract, unittest.TestCase):
     """Changes of accounts in one transaction."""
 
 
-class PostgresTransactionsTests(PostgresStoreSetup, TransactionsContract, unittest.TestCase):
+class PostgresTransactionsTests(BlockingStoreSetup, TransactionsContract, unittest.TestCase):
     """Transactions of several operations."""
 
 
-class PostgresSubmissionsTests(PostgresStoreSetup, SubmissionsContract, unittest.TestCase):
+class PostgresSubmissionsTests(BlockingStoreSetup, SubmissionsContract, unittest.TestCase):
     """Submissions."""
 
 
-class PostgresDescriptionsTests(PostgresStoreSetup, DescriptionsContract, unittest.TestCase):
+class PostgresDescriptionsTests(BlockingStoreSetup, DescriptionsContract, unittest.TestCase):
     """Descriptions in PostgreSQL."""
 
 
 class PostgresFeedTests(PostgresStoreSetup, FeedContract, unittest.TestCase):
     """The feed of PostgreSQL."""
 
+    async def test_every_subscriber_is_told_when_the_change_feed_is_interrupted(self) -> None:
+        inbox, work = await self.subscribe(self.inbox, self.work)
+        self.store.feed.notify_lost()
+        self.assertEqual((inbox.events, work.events), ([FeedLost()], [FeedLost()]))
 
-class PostgresScriptsTests(PostgresStoreSetup, ScriptsContract, unittest.TestCase):
+
+class PostgresScriptsTests(BlockingStoreSetup, ScriptsContract, unittest.TestCase):
     """Filter scripts in PostgreSQL."""
 
 
-class PostgresOutboxTests(PostgresStoreSetup, OutboxContract, unittest.TestCase):
+class PostgresOutboxTests(BlockingStoreSetup, OutboxContract, unittest.TestCase):
     """The outgoing queue in PostgreSQL."""
 
 
-class PostgresQuotasTests(PostgresStoreSetup, QuotasContract, unittest.TestCase):
+class PostgresQuotasTests(BlockingStoreSetup, QuotasContract, unittest.TestCase):
     """Quotas in PostgreSQL."""
 
 
-class PostgresDefaultQuotasTests(PostgresStoreSetup, DefaultQuotasContract, unittest.TestCase):
+class PostgresDefaultQuotasTests(BlockingStoreSetup, DefaultQuotasContract, unittest.TestCase):
     """Configured quotas in PostgreSQL."""
 
 
-class PostgresSharingTests(PostgresStoreSetup, SharingContract, unittest.TestCase):
+class PostgresSharingTests(BlockingStoreSetup, SharingContract, unittest.TestCase):
     """Rights in mailboxes in PostgreSQL."""
 
 
-class PostgresAnnotationsTests(PostgresStoreSetup, AnnotationsContract, unittest.TestCase):
+class PostgresAnnotationsTests(BlockingStoreSetup, AnnotationsContract, unittest.TestCase):
     """Annotations in PostgreSQL."""
 
 
-class PostgresSeenTests(PostgresStoreSetup, SeenContract, unittest.TestCase):
+class PostgresSeenTests(BlockingStoreSetup, SeenContract, unittest.TestCase):
     """Private \\Seen flags in PostgreSQL."""
 
 
-class PostgresTextIndexTests(PostgresStoreSetup, TextIndexContract, unittest.TestCase):
+class PostgresTextIndexTests(BlockingStoreSetup, TextIndexContract, unittest.TestCase):
     """Text indexes in PostgreSQL."""
 
 
-class PostgresMailboxEventsTests(PostgresStoreSetup, MailboxEventsContract, unittest.TestCase):
+class PostgresMailboxEventsTests(BlockingStoreSetup, MailboxEventsContract, unittest.TestCase):
     """Events for event scripts in PostgreSQL."""
 
 
-class PostgresRecoveriesTests(PostgresStoreSetup, RecoveriesContract, unittest.TestCase):
+class PostgresRecoveriesTests(BlockingStoreSetup, RecoveriesContract, unittest.TestCase):
     """Deleted mail that can be restored in PostgreSQL."""
 
+    def wait(self) -> None:
+        self.clock.advance(1)
 
-class PostgresRetentionTests(PostgresStoreSetup, RetentionContract, unittest.TestCase):
+
+class PostgresRetentionTests(BlockingStoreSetup, RetentionContract, unittest.TestCase):
     """The maximum age of messages in PostgreSQL."""
 
 
-class PostgresDeletedMailTests(PostgresStoreSetup, DeletedMailContract, unittest.TestCase):
+class PostgresDeletedMailTests(BlockingStoreSetup, DeletedMailContract, unittest.TestCase):
     """Views of deleted messages in PostgreSQL."""
+
+    def wait(self) -> None:
+        self.clock.advance(1)
 
     async def test_retention_job_does_not_expunge_messages_from_the_deleted_view(self) -> None:
         await self.expunge(*await self.fill(1))
@@ -314,5 +361,5 @@ class PostgresDeletedMailTests(PostgresStoreSetup, DeletedMailContract, unittest
         self.assertEqual(len((await self.read_view(row)).uids), 1)
 
 
-class PostgresBackupsTests(PostgresStoreSetup, BackupsContract, unittest.TestCase):
+class PostgresBackupsTests(BlockingStoreSetup, BackupsContract, unittest.TestCase):
     """The record of backups in PostgreSQL."""

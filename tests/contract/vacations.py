@@ -41,7 +41,7 @@ class VacationsContract(StoreContract):
 
     async def test_lookup_of_a_recipient_includes_the_vacation_text_only_during_the_vacation(self) -> None:
         now = datetime.now(UTC)
-        # The clock of the memory store may be in another year.
+        # The store's clock may be in another year.
         long_ago, late = now - timedelta(days=36_500), now + timedelta(days=36_500)
         self.assertIsNone(await self.answer())
         for one, told in (

@@ -33,7 +33,6 @@ LIMITED_INPUTS: Final = {
     "sora.storage.postgres.connection.primary_choice.": "its input is the few servers of the operator's own database",
     "sora.storage.postgres.mail.search.compose_search": "a search has a limited number of keys",
     "sora.storage.postgres.connection.statement.": "its input is sora's own statements",
-    "sora.storage.interfaces.memory.": "the store in memory is only for tests",
     "sora.storage.packs.encode_pack": "its input is sora's own keys, which are short",
 }
 """Functions and expressions whose input is small, so that the cost may grow faster. These are beginnings of names."""
@@ -67,6 +66,6 @@ UNSEARCHED_MODULES: Final = {
     "sora.app.": "its input comes from sora's own processes",
     "sora.embedded.": "its input comes from sora's own PostgreSQL",
     "sora.sieve.check": "remembers rules; the functions that read scripts are searched",
-    "sora.storage.interfaces.": "interfaces, and the store in memory",
+    "sora.storage.interfaces.": "interfaces",
 }
 """Modules with functions that take octets but also need other arguments. These are beginnings of names."""

@@ -1,6 +1,6 @@
 """Searches for JMAP requests that block a worker: `python -m tests.cost.jmap_requests --minutes 10`.
 
-Each request goes through the whole server, with the store in memory. Its arguments repeat one id, blob, property or
+Each request goes through the whole server, with a `BlockingStore`. Its arguments repeat one id, blob, property or
 condition as often as the limits permit, and so do its calls. The search measures the longest turn of the reactor.
 """
 
@@ -78,8 +78,6 @@ class CostlyAccount(JmapTestCase):
         self.method("ContactCard/set", create={"k": {"addressBookIds": {"B0": True}, "notes": notes}})
         self.values = self._make_values(email, boxes)
         self.emails()
-        # Searching the store in memory stands for work of the database.
-        self.patch(self.store.messages, "search", partial(self._exclude_time, self.store.messages.search))
         self.make_responder()
 
     def _make_values(self, email: dict[str, str], boxes: list[str]) -> dict[str, list[Any]]:

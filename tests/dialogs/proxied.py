@@ -6,15 +6,16 @@ from typing import Any
 from unittest import mock
 
 from twisted.internet.protocol import Factory
+from twisted.internet.task import Clock
 
 from sora.app.wiring.proxy_listeners import ProxyOnlyServer
 from sora.config.load import parse_configuration
 from sora.servers.proxy import backend_health
+from tests.blocking_store import BlockingStore
 from tests.dialogs.connections import TcpClient
 from tests.dialogs.runner import Run
 from tests.dialogs.script import Dialog
-from tests.dialogs.world import TcpDialogServer
-from tests.memory.store import MemoryStore
+from tests.dialogs.world import EPOCH, TcpDialogServer
 
 _CONFIGURATION = """
 [process]
@@ -30,7 +31,7 @@ remote_addrs = ["127.0.0.1:{port}"]
 
 
 class ProxiedDialogServer(TcpDialogServer):
-    """A server over the in-memory store, and a proxy that forwards to it."""
+    """A server, and a proxy that forwards to it."""
 
     node: ProxyOnlyServer
     _state: Any
@@ -66,10 +67,12 @@ class ProxiedDialogServer(TcpDialogServer):
 
 
 async def run_behind_proxy(protocol: str, dialog: Dialog) -> None:
-    """Run a dialog over the store in memory, through a proxy."""
+    """Run a dialog through a proxy."""
     from twisted.internet import reactor
 
-    world = ProxiedDialogServer(MemoryStore(reactor), dialog, reactor)
+    clock = Clock()
+    clock.advance(EPOCH)
+    world = ProxiedDialogServer(BlockingStore(clock), dialog, reactor)
     await world.set_up()
     await world.start_with_proxy(protocol, getattr(world, protocol)())
     run = Run(dialog, world)

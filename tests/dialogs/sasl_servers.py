@@ -1,4 +1,4 @@
-"""IMAP, POP3 and ManageSieve servers over one store in memory, and a SASL client for each protocol."""
+"""IMAP, POP3 and ManageSieve servers over one store, and a SASL client for each protocol."""
 
 import re
 from base64 import b64decode

@@ -40,6 +40,7 @@ class DeletedMailTests(unittest.TestCase):
     async def test_deleted_view_stops_showing_expired_messages_even_if_the_account_is_on_hold(self) -> None:
         store = self.world.store
         await store.recoveries.set_hold(self.account, "a case")
+        self.world.advance(1)
         await store.bodies.collect_garbage(grace=0.0, generation=0.0, limit=9)
         self.assertEqual(self.read_new_responses(), b"* 3 EXPUNGE\r\n* 2 EXPUNGE\r\n* 1 EXPUNGE\r\n")
         self.assertEqual([one.messages for one in await store.recoveries.count_by_mailbox(self.account)], [3])

@@ -1,4 +1,4 @@
-"""Every dialog of tests/dialogs/imap: over the in-memory store, also octet by octet; over PostgreSQL and TCP."""
+"""Every dialog of tests/dialogs/imap: over transports in memory, also octet by octet; and over TCP."""
 
 from twisted.trial import unittest
 
@@ -7,9 +7,9 @@ from tests.dialogs.script import Dialog
 from tests.integration.database import DatabaseTests
 
 
-@every_dialog("imap", over_memory=True)
+@every_dialog("imap")
 class ImapInMemoryTests(unittest.TestCase):
-    """IMAP over memory."""
+    """IMAP over transports in memory."""
 
     piece: int | None = None
 
@@ -24,9 +24,9 @@ class ImapOctetByOctetTests(ImapInMemoryTests):
     piece = 1
 
 
-@every_dialog("imap", over_memory=False)
-class ImapOverPostgresTests(DatabaseTests):
-    """IMAP over PostgreSQL and TCP."""
+@every_dialog("imap", over_tcp=True)
+class ImapOverTcpTests(DatabaseTests):
+    """IMAP over TCP, with a store that runs on the reactor."""
 
     reuses_connections = True
 

@@ -1,4 +1,4 @@
-"""Every dialog of tests/dialogs/lmtp: over the in-memory store, also octet by octet; over PostgreSQL and TCP."""
+"""Every dialog of tests/dialogs/lmtp: over transports in memory, also octet by octet; and over TCP."""
 
 from twisted.trial import unittest
 
@@ -7,9 +7,9 @@ from tests.dialogs.script import Dialog
 from tests.integration.database import DatabaseTests
 
 
-@every_dialog("lmtp", over_memory=True)
+@every_dialog("lmtp")
 class LmtpInMemoryTests(unittest.TestCase):
-    """LMTP over memory."""
+    """LMTP over transports in memory."""
 
     piece: int | None = None
 
@@ -24,9 +24,9 @@ class LmtpOctetByOctetTests(LmtpInMemoryTests):
     piece = 1
 
 
-@every_dialog("lmtp", over_memory=False)
-class LmtpOverPostgresTests(DatabaseTests):
-    """LMTP over PostgreSQL and TCP."""
+@every_dialog("lmtp", over_tcp=True)
+class LmtpOverTcpTests(DatabaseTests):
+    """LMTP over TCP, with a store that runs on the reactor."""
 
     reuses_connections = True
 

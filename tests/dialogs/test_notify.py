@@ -7,7 +7,6 @@ from twisted.trial import unittest
 
 from sora.core import limits
 from sora.core.errors import DatabaseUnavailable
-from sora.core.events import FeedLost
 from sora.mail.mailbox.mailboxes import MailboxUseCases
 from tests.dialogs.connections import MemoryClient
 from tests.dialogs.script import Account, Dialog
@@ -47,19 +46,16 @@ class NotifyTests(unittest.TestCase):
 
     def listeners(self) -> int:
         """Return the number of listeners of the feed."""
-        return sum(map(len, self.world.store.state.listeners.values()))
+        return self.world.store.feed.listener_count
 
     async def test_imap_notify_catches_up_after_database_notifications_were_lost(self) -> None:
         client = await self.client()
         await client.send(SET)
         await self.until(client, b"b OK")
-        self.patch(self.world.store.state, "announce", lambda *changes: None)
+        self.world.store.feed.is_muted = True
         await self.deliver()
         self.assertEqual(client.rest(), b"")
-        for mailbox, listeners in list(self.world.store.state.listeners.items()):
-            if mailbox is not None:
-                for listener in list(listeners):
-                    listener(FeedLost())
+        self.world.store.feed.notify_lost()
         self.assertEqual(client.rest(), NEWS)
 
     async def test_imap_notify_reports_a_missed_change_with_the_next_event_after_a_database_outage(self) -> None:

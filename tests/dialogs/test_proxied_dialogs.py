@@ -7,7 +7,7 @@ from tests.dialogs.proxied import run_behind_proxy
 from tests.dialogs.script import Dialog
 
 
-@every_dialog("imap", over_memory=False, begun=True)
+@every_dialog("imap", over_tcp=True, begun=True)
 class ImapBehindAProxyTests(unittest.TestCase):
     """IMAP."""
 
@@ -16,7 +16,7 @@ class ImapBehindAProxyTests(unittest.TestCase):
         await run_behind_proxy("imap", dialog)
 
 
-@every_dialog("lmtp", over_memory=False, begun=True)
+@every_dialog("lmtp", over_tcp=True, begun=True)
 class LmtpBehindAProxyTests(unittest.TestCase):
     """LMTP."""
 

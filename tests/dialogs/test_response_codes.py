@@ -1,4 +1,4 @@
-"""The response codes of RFC 5530 for server faults. The tests patch the store in memory to fail."""
+"""The response codes of RFC 5530 for server faults. The tests patch the store to fail."""
 
 from collections.abc import Sequence
 from typing import Any

@@ -11,6 +11,7 @@ from twisted.trial import unittest
 from sora.core.rights import ALL_RIGHTS, LETTERS, RightsEdit
 from tests.dialogs.script import Account, Dialog
 from tests.dialogs.world import MemoryDialogServer
+from tests.long import long_test
 
 OWNER, READER = "demo@example.org", "ann@example.org"
 BOX = '"Other Users/demo/Work"'
@@ -76,15 +77,14 @@ _ANY = {"STORE 1 FLAGS (\\Seen \\Flagged word)"}
 
 
 class RightsTests(unittest.TestCase):
-    """The matrix, over the store in memory."""
+    """The matrix of rights and commands."""
 
     sets: ClassVar[list[frozenset[str]]] = [
         ALL_RIGHTS,
         frozenset(),
         *(ALL_RIGHTS - {letter} for letter in LETTERS),
-        *(frozenset(letter) for letter in LETTERS),
-        *(frozenset(letter + "l") for letter in LETTERS),
-        *(frozenset(letter + "lr") for letter in LETTERS),
+        frozenset("l"),
+        frozenset("lr"),
     ]
 
     async def start_server(self, rights: frozenset[str], *, own_seen: bool = False) -> tuple[MemoryDialogServer, Any]:
@@ -149,6 +149,7 @@ class RightsTests(unittest.TestCase):
         await self.work_under_every_right(own_seen=False)
 
     # Covers Z1 of docs/develop/test-cases.md.
+    @long_test
     async def test_acl_rights_are_also_enforced_with_per_user_seen_flags(self) -> None:
         await self.work_under_every_right(own_seen=True)
 
@@ -210,3 +211,10 @@ class RightsTests(unittest.TestCase):
         await self.send_command(client, "STORE 1 +FLAGS (\\Deleted)")
         await self.send_command(client, "CLOSE")
         self.assertEqual(await world.count(OWNER, "Work"), 1)
+
+
+@long_test
+class FewRightsTests(RightsTests):
+    """The same for users who have hardly more than one right."""
+
+    sets = [frozenset(letter + others) for others in ("", "l", "lr") for letter in LETTERS]

@@ -55,9 +55,9 @@ from sora.storage.interfaces.mailbox_events import SCRIPT_ENTRY
 from sora.storage.interfaces.masters import NewMaster
 from sora.storage.interfaces.model import FetchWant, NewMailbox, NewMessage
 from sora.storage.interfaces.objects import ObjectStore
+from tests.blocking_store import BlockingStore
 from tests.dialogs.connections import MemoryClient, TcpClient
 from tests.dialogs.script import Account, Dialog
-from tests.memory.store import MemoryStore
 from tests.memory_objects import MemoryObjects
 from tests.prepared_body import prepare_body
 from tests.uncached_reader import UncachedBodyReader
@@ -365,23 +365,23 @@ def event_runner(scene: ServerSetup) -> EventRunner:
 
 
 class MemoryDialogServer(ServerSetup):
-    """A server over the in-memory store, with transports in memory and a clock that tests control."""
+    """A server over a `BlockingStore`, with transports in memory and a clock that tests control."""
 
     def __init__(self, dialog: Dialog, *, piece: int | None = None) -> None:
         self._piece = piece
         clock = Clock()
         clock.advance(EPOCH)
-        super().__init__(MemoryStore(clock), MemoryObjects(clock), dialog, clock)
+        super().__init__(BlockingStore(clock), MemoryObjects(clock), dialog, clock)
         self.factory: Factory | None = None
         self.clients: list[MemoryClient] = []
 
     async def set_up(self) -> None:
-        """Create the initial state, and set the next UIDs, which only the memory store allows."""
+        """Create the initial state, and set the next UIDs."""
         await super().set_up()
         for account in self.dialog.accounts:
             for name, number in account.next_uids:
                 mailbox: MailboxId = (await self.store.mailboxes.find(self.ids[account.address], name)).id
-                self.store.state.mailboxes[mailbox].uid_next = number
+                self.store.sql("UPDATE mailboxes SET uid_next = %s WHERE id = %s", (number, mailbox))
 
     async def connect(self) -> MemoryClient:
         """Connect a client."""

@@ -27,7 +27,7 @@ def draw_actions(seed: int, number: int, count: int = ACTION_COUNT) -> list[Acti
 
 
 async def run_in_memory(actions: list[Action]) -> None:
-    """Run actions on a new server with the store in memory. Raises `ModelMismatch`."""
+    """Run actions on a new server with transports in memory. Raises `ModelMismatch`."""
     server = MemoryServer()
     await server.set_up()
     comparison = ModelComparison(server)
@@ -46,7 +46,7 @@ def main() -> None:
     for number in itertools.count() if options.game is None else [options.game]:
         if options.game is None and time.monotonic() > deadline:
             break
-        # Everything happens in memory, so the Deferred has a result at once.
+        # The store blocks, so the Deferred has a result at once.
         results: list[object] = []
         Deferred.fromCoroutine(run_in_memory(draw_actions(options.seed, number))).addBoth(results.append)
         if isinstance(results[0], Failure):

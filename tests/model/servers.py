@@ -1,4 +1,4 @@
-"""The servers of the model test: two workers with one store, in memory or in PostgreSQL."""
+"""The servers of the model test: two workers with one database, over transports in memory or over TCP."""
 
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -97,7 +97,7 @@ async def _read_contents(store: MailStore, account: Any, reader: Any) -> Account
 
 
 class MemoryServer(ChangeFailures):
-    """Two workers with the store in memory. Each has its own sessions and views."""
+    """Two workers with transports in memory and a `BlockingStore`. Each has its own sessions and views."""
 
     def __init__(self) -> None:
         super().__init__()

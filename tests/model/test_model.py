@@ -5,6 +5,7 @@ from hypothesis import strategies as st
 from twisted.internet.defer import Deferred
 from twisted.trial import unittest
 
+from tests.long import long_test
 from tests.model.actions import ACTIONS, FREQUENT_ACTIONS, Action
 from tests.model.run import run_in_memory
 
@@ -17,10 +18,16 @@ ACTION_LISTS = st.lists(
 
 
 class ModelTests(unittest.SynchronousTestCase):
-    """Everything happens in memory, without delays."""
+    """Transports are in memory, and the store blocks, so nothing is delayed."""
 
     # Covers V1 of docs/develop/test-cases.md.
-    @settings(deadline=None, max_examples=60)
+    @settings(deadline=None, max_examples=12)
     @given(ACTION_LISTS)
     def test_server_behaves_like_the_reference_model_under_random_client_commands(self, actions: list[Action]) -> None:
+        self.successResultOf(Deferred.fromCoroutine(run_in_memory(actions)))
+
+    @long_test
+    @settings(deadline=None, max_examples=60)
+    @given(ACTION_LISTS)
+    def test_server_behaves_like_the_reference_model_in_more_runs(self, actions: list[Action]) -> None:
         self.successResultOf(Deferred.fromCoroutine(run_in_memory(actions)))

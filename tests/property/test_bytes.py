@@ -13,7 +13,7 @@ DELIVERED = 120
 
 
 class BytesTests(unittest.TestCase):
-    """Over the store in memory; `tests.integration.servers.test_case_bytes` does the same over PostgreSQL."""
+    """Over transports in memory; `tests.integration.servers.test_case_bytes` does the same over TCP."""
 
     async def start_server(self) -> MemoryDialogServer:
         """Return a server with one account."""

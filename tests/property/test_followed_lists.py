@@ -12,6 +12,7 @@ from sora.mail.emails.account_view_cache import AccountViewCache
 from sora.servers.jmap.calls.kept_queries import KeptQueries
 from sora.servers.jmap.email import email_query
 from sora.storage.interfaces.model import FlagChange
+from tests.long import long_test
 from tests.unit.servers.jmap import test_changes
 from tests.unit.servers.user_api.user_api_case import ANN
 
@@ -29,6 +30,7 @@ SORTS = (
 class FollowedListsTests(test_changes.RandomChanges):
     """Other programs change an account at random, while a client asks for some of its lists."""
 
+    round_count = 8
     actions = [*test_changes.HidingTests.actions, "converse", "converse", "converse", "mark", "mark", "rename"]
     seed = 1
 
@@ -103,7 +105,7 @@ class FollowedListsTests(test_changes.RandomChanges):
 
     def test_followed_counts_and_lists_equal_the_full_computation(self) -> None:
         queries = self.make_queries()
-        for round in range(45):
+        for round in range(self.round_count):
             for _ in range(self.chance.randint(1, 5)):
                 self.change()
                 if self.chance.random() < 0.3:
@@ -141,3 +143,18 @@ class ShortLogTests(FollowedListsTests):
         super().setUp()
         self.patch(view_changes, "LOGGED_MAX", 4)
         self.patch(view_changes, "_FOLLOWED_MIN", 8)
+
+
+@long_test
+class LongFollowedListsTests(FollowedListsTests):
+    round_count = 45
+
+
+@long_test
+class LongWithoutHistoryTests(WithoutHistoryTests):
+    round_count = 45
+
+
+@long_test
+class LongShortLogTests(ShortLogTests):
+    round_count = 45

@@ -12,6 +12,7 @@ from sora.storage.interfaces.model import Actor, FlagChange, MailboxByName
 from tests.dialogs.connections import MemoryClient
 from tests.dialogs.script import Account, Dialog, make_numbered_message
 from tests.dialogs.world import MemoryDialogServer
+from tests.long import long_test
 from tests.model.qresync_cache import parse_vanished
 from tests.property.imap_client import ImapClient
 
@@ -61,6 +62,7 @@ class History:
                 self.moments.append((row.highest_modseq, set(uids)))
             case "forget":
                 # The grace period ends, so the tombstones are collected.
+                self.world.advance(1)
                 await self.store.bodies.collect_garbage(grace=0.0, generation=1e9, limit=1000)
             case "move away":
                 await messages.move(self.inbox, chosen, self.away, self.actor)
@@ -86,11 +88,12 @@ async def check_resync(actions, subset, step, *, known: bool) -> None:
     for action in actions:
         await history.act(*action)
     there = set(await history.uids())
+    validity = (await history.store.mailboxes.find(history.account, "INBOX")).uid_validity
     for modseq, uids in history.moments:
         asked = sorted(uids)[subset % 3 :: step] if subset else sorted(uids)
         named = b" " + b",".join(b"%d" % uid for uid in asked) if asked and subset else b""
         client = await connect_with_qresync(history, factory)
-        told = await client.ok(b"SELECT INBOX (QRESYNC (1 %d%b))" % (modseq, named))
+        told = await client.ok(b"SELECT INBOX (QRESYNC (%d %d%b))" % (validity, modseq, named))
         if asked:
             check(told, set(asked), there, complete=bool(named))
         await client.ok(b"SELECT INBOX")
@@ -118,7 +121,13 @@ def check(told, asked, there, *, complete: bool) -> None:
 
 class ResyncTests(unittest.SynchronousTestCase):
     # Covers V6 of docs/develop/test-cases.md.
-    @settings(deadline=None, max_examples=60, suppress_health_check=[HealthCheck.too_slow])
+    @settings(deadline=None, max_examples=12, suppress_health_check=[HealthCheck.too_slow])
     @given(ACTIONS, st.integers(0, 3), st.integers(1, 3), st.booleans())
     def test_qresync_reports_every_expunged_uid_as_vanished(self, actions, subset, step, known):
+        self.successResultOf(Deferred.fromCoroutine(check_resync(actions, subset, step, known=known)))
+
+    @long_test
+    @settings(deadline=None, max_examples=60, suppress_health_check=[HealthCheck.too_slow])
+    @given(ACTIONS, st.integers(0, 3), st.integers(1, 3), st.booleans())
+    def test_qresync_reports_every_expunged_uid_in_more_histories(self, actions, subset, step, known):
         self.successResultOf(Deferred.fromCoroutine(check_resync(actions, subset, step, known=known)))

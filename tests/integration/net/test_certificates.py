@@ -23,8 +23,8 @@ from sora.config.letsencrypt import LetsEncryptSection
 from sora.core.errors import ObjectStoreUnavailable
 from sora.storage.interfaces.certificates import CertificateRow
 from sora.storage.interfaces.leases import LeaseLost
+from tests.blocking_store import BlockingStore
 from tests.integration.net.acme_server import AcmeServer, problem
-from tests.memory.store import MemoryStore
 from tests.memory_objects import MemoryObjects
 
 NAME = "mail.example.org"
@@ -50,7 +50,7 @@ class CertificatesTests(unittest.TestCase):
         self.authority = AcmeServer().__enter__()
         self.addCleanup(self.authority.__exit__)
         self.clock: Any = OffsetClock()
-        self.store, self.objects = MemoryStore(self.clock), MemoryObjects(self.clock)
+        self.store, self.objects = BlockingStore(self.clock), MemoryObjects(self.clock)
         self.vault = PrivateKeyVault(self.objects, self.store.accounts)
 
     def node(
@@ -111,7 +111,7 @@ class CertificatesTests(unittest.TestCase):
         requests = len(self.authority.asked)
         self.assertGreater(requests, 10)
         for fatal in range(requests):
-            self.store, self.objects = MemoryStore(self.clock), MemoryObjects(self.clock)
+            self.store, self.objects = BlockingStore(self.clock), MemoryObjects(self.clock)
             self.vault = PrivateKeyVault(self.objects, self.store.accounts)
             self.authority.given.clear()
             upto = len(self.authority.asked) + fatal

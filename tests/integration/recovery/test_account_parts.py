@@ -19,8 +19,8 @@ from sora.storage.interfaces.second_factors import FactorKind, NewFactor
 from sora.storage.interfaces.single_sign_on import LinkPurpose, ProviderLink
 from sora.storage.interfaces.vacations import VacationRow
 from sora.storage.postgres.schema.moved_tables import MOVED_TABLES
+from tests.blocking_store import BlockingStore
 from tests.integration.recovery.installation import ANN, BOB, HASH, InstallationCase
-from tests.memory.store import MemoryStore
 
 UNFILLED = {"unique_ids", "directory_links"}
 """Imports and the directory's sync write these; their own tests follow them through a restore."""
@@ -86,7 +86,7 @@ class AccountPartTests(InstallationCase):
         self.assertEqual(await describe_account(self.store), before)
 
     async def test_restore_of_one_account_brings_back_the_declared_parts(self) -> None:
-        backup = MemoryStore(Clock())
+        backup = BlockingStore(Clock())
         await backup.accounts.create(ANN, HASH, DEFAULT_MAILBOXES, aliases=["a@example.org"])
         await backup.accounts.create(BOB, HASH, DEFAULT_MAILBOXES)
         await fill_account(backup)

@@ -11,7 +11,7 @@ COUNT = 24
 
 
 class BytesInPostgresTests(DatabaseTests):
-    """The same check as with the memory store, with fewer messages."""
+    """The same check as in `tests.property.test_bytes`, with fewer messages."""
 
     # Covers V13 of docs/develop/test-cases.md.
     async def test_delivered_and_appended_mail_is_fetched_unchanged(self) -> None:

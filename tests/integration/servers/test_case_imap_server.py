@@ -1,4 +1,4 @@
-"""Tests of promises A1, A5, D9, L1, L4, L6 and P10 through the IMAP server on the memory store."""
+"""Tests of promises A1, A5, D9, L1, L4, L6 and P10 through the IMAP server."""
 
 import contextlib
 from base64 import b64encode

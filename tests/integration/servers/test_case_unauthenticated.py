@@ -8,7 +8,7 @@ from tests.property import bytes_kept
 
 
 class UnauthenticatedClientTests(unittest.TestCase):
-    """Over the store in memory."""
+    """Over transports in memory."""
 
     async def measure_connected_time(self, line: bytes, every: float) -> float:
         """Return how long an unauthenticated client stays connected while repeating a line, up to 300 s."""

@@ -24,7 +24,7 @@ from sora.net.timer_wheel import TimerWheel
 from sora.net.tls import ServerCertificates, ensure_self_signed
 from sora.servers.lmtp import IDLE_TIMEOUT, PRIVATE_NETWORKS, LmtpFactory, LmtpServices
 from sora.storage.interfaces.model import FetchWant, NewMailbox
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 from tests.memory_objects import MemoryObjects
 from tests.unit.mail.delivery.deliver_case import examine
 
@@ -40,7 +40,7 @@ class LmtpTests(TestCase):
         made = tempfile.TemporaryDirectory(prefix="sora-lmtp-")
         self.addCleanup(made.cleanup)
         self.directory = Path(made.name)
-        self.store = MemoryStore(reactor)
+        self.store = BlockingStore(reactor)
         store: Any = self.store
         appender = Appender(
             store.messages,

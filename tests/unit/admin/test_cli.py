@@ -1,4 +1,4 @@
-"""Tests of `sora-admin` with a store in memory: effects, output and exit codes."""
+"""Tests of `sora-admin`: effects, output and exit codes."""
 
 import json
 import os
@@ -19,13 +19,14 @@ from sora.admin.invocation import Invocation
 from sora.auth import new_password
 from sora.config.model import Configuration
 from sora.core.errors import DatabaseUnavailable, ObjectStoreUnavailable, StoreStaysAway
+from sora.host.setup import host
 from sora.mail.reading.body_reader import CachedBodyReader
 from sora.protocols.sasl.passwords import hash_password, verify_password
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.checks import CheckFinding, IdSlice
 from sora.storage.interfaces.journal import JournalRecord
 from sora.storage.interfaces.model import BodyRef
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 from tests.memory_objects import MemoryObjects
 from tests.uncached_reader import UncachedBodyReader
 
@@ -37,7 +38,7 @@ CONFIG = "[auth]\nbcrypt_cost = 10\n"
 class MemoryStorage:
     """What commands work on."""
 
-    store: MemoryStore
+    store: BlockingStore
     objects: MemoryObjects
     remarked: tuple[str, ...] = ()
     closed: int = 0
@@ -56,7 +57,7 @@ class MemoryStorage:
         return await self.store.journal.read_record()
 
     def doubt_addresses(self) -> None:
-        """A store in memory is never a copy."""
+        """The store of a test is never a copy."""
 
     async def try_abort(self, key: str) -> None:
         await self.objects.read_size(key)
@@ -74,7 +75,7 @@ class CliTestCase(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
         self.clock.advance(10 * 86_400)
-        self.storage = MemoryStorage(MemoryStore(self.clock), MemoryObjects(self.clock))
+        self.storage = MemoryStorage(BlockingStore(self.clock), MemoryObjects(self.clock))
         self.opened: list[Configuration] = []
         self.is_database_down = False
         folder = Path(self.mktemp())
@@ -82,6 +83,8 @@ class CliTestCase(unittest.SynchronousTestCase):
         self.folder = folder.absolute()
         self.config = self.folder / "sora.toml"
         self.config.write_text(CONFIG)
+        # Commands would ask the Postfix of this host.
+        self.no_postfix = self.patch(host, "read_postfix_list", lambda name: [])
         # Hashing at production cost takes a tenth of a second or more.
         self.patch(new_password, "hash_password", lambda password, cost: hash_password(password, cost=4))
 
@@ -255,7 +258,7 @@ class AccountsTests(CliTestCase):
         for command in (("show",), ("delete", "--yes"), ("update", "--status", "active")):
             result = self.admin("accounts", command[0], "--email", "none@example.com", *command[1:])
             self.assertEqual(result.exit_code, 1, result.output)
-            self.assertIn("none@example.com", result.stderr)
+            self.assertIn("no account has this address", result.stderr)
 
     def test_cli_exits_with_code_75_if_the_database_is_unavailable(self) -> None:
         self.is_database_down = True

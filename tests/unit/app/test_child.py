@@ -19,7 +19,7 @@ from sora.config.auth import AuthSection
 from sora.core.process_requests import RUN_OPERATION
 from sora.protocols.sasl.passwords import hash_password
 from sora.storage.postgres.connection.change_page import ChangePage, create_page
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 from tests.unit.auth.test_login import FakeHashing
 
 PEER = "192.0.2.7"
@@ -30,7 +30,7 @@ class SignInTests(unittest.SynchronousTestCase):
 
     def setUp(self) -> None:
         self.clock: Any = Clock()
-        self.store = MemoryStore(self.clock)
+        self.store = BlockingStore(self.clock)
         self.messages: list[bytes] = []
         self.page = create_page(compute_size(10))
         self.addCleanup(os.close, self.page)

@@ -14,7 +14,7 @@ from sora.app.wiring import api, background, servers
 from sora.config.load import parse_configuration
 from sora.core.errors import ConfigurationInvalid
 from sora.core.process_requests import BEGIN_COMMAND
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 
 
 class RecordingRole:
@@ -52,7 +52,7 @@ class RoleTests(unittest.SynchronousTestCase):
         clock: Any = Clock()
         self.configuration = parse_configuration("")
         self.roles: Any = roles.ProcessRoles(clock)
-        self.roles.storage = SimpleNamespace(store=MemoryStore(clock), parsing=SimpleNamespace(stop=lambda: None))
+        self.roles.storage = SimpleNamespace(store=BlockingStore(clock), parsing=SimpleNamespace(stop=lambda: None))
 
     def replace_role(self, module: Any, class_name: str, name: str) -> None:
         def build(*arguments: Any, **_: Any) -> RecordingRole:

@@ -18,7 +18,7 @@ from sora.auth.hashing_pool import (
 from sora.config.auth import AuthSection
 from sora.core.errors import Busy
 from sora.protocols.sasl.passwords import hash_password
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 
 ANY_REQUESTER = HashingRequester()
 
@@ -130,7 +130,7 @@ class PoolTests(unittest.TestCase):
         await deferToThread(event.wait, 5)
 
     async def test_login_succeeds_with_the_real_thread_pool_for_password_hashing(self) -> None:
-        store = MemoryStore(reactor)  # type: ignore[arg-type]
+        store = BlockingStore(reactor)  # type: ignore[arg-type]
         await store.accounts.create("a@example.org", hash_password("pw", cost=4), ())
         configured = make_authenticator(AuthSection(bcrypt_cost=10), store.accounts, reactor)
         configured.start()

@@ -31,7 +31,7 @@ from sora.protocols.sasl import passwords
 from sora.storage.interfaces.accounts import AccountStatus, CredentialKind, StoredCredentialHash
 from sora.storage.interfaces.credentials import CredentialRow, NewCredential
 from sora.storage.interfaces.model import NewMailbox
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 from tests.unit.auth.issuer import LINK
 
 COST = 4
@@ -100,11 +100,11 @@ class FakeHashing:
 
 
 class LoginTestCase(unittest.SynchronousTestCase):
-    """An authenticator over a store in memory."""
+    """An authenticator over a store."""
 
     def setUp(self) -> None:
         self.clock = Clock()
-        self.store = MemoryStore(self.clock)
+        self.store = BlockingStore(self.clock)
         self.hashing = FakeHashing()
         self.cache = VerifiedCache(clock=self.clock.seconds, ttl=300.0)
         self.throttle = SignInThrottle(clock=self.clock.seconds, rules=ThrottleRules(max_delay=8.0))
@@ -336,7 +336,7 @@ class AppPasswordTests(LoginTestCase):
 
     # Covers A8 of docs/develop/test-cases.md.
     def test_expired_or_revoked_app_password_is_refused_at_once(self) -> None:
-        until = self.store.state.now() + timedelta(seconds=60)
+        until = self.store.now() + timedelta(seconds=60)
         self.add(expires_at=until)
         other = self.add("other")
         for password in ("app", "other"):
@@ -367,7 +367,7 @@ class AppPasswordTests(LoginTestCase):
             self.successResultOf(self.sign_in(password="app"))
         self.assertIsNone(self.listed()["app"].last_used)
         self.clock.advance(BATCH_DELAY)
-        noted = self.store.state.now()
+        noted = self.store.now()
         self.assertEqual((self.listed()["app"].last_used, self.listed()[""].last_used), (noted, None))
         self.successResultOf(self.sign_in(password="app"))
         self.assertEqual(self.clock.getDelayedCalls(), [])
@@ -543,7 +543,7 @@ class PasswordInUseTests(LoginTestCase):
         self.refusal()
 
     def test_cached_app_password_is_refused_after_its_expiry(self) -> None:
-        expires_at = self.store.state.now() + timedelta(days=2, seconds=1)
+        expires_at = self.store.now() + timedelta(days=2, seconds=1)
         new = NewCredential(hash=passwords.hash_password("app", cost=COST), name="app", expires_at=expires_at)
         self.successResultOf(self.store.credentials.add(self.account, new, count_max=10))
         self.sign_in_repeatedly(interval=600, days=2, password="app")

@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from sora.auth.login_account_cache import CACHE_TTL, LoginAccountCache
 from sora.core.ids import AccountId
 from sora.storage.interfaces.accounts import AccountStatus, LoginAccount
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 
 ANN, ALIAS, BOB = "ann@example.org", "a@example.org", "bob@example.org"
 
@@ -19,7 +19,7 @@ class LoginAccountCacheTests(SynchronousTestCase):
         self.asked: list[str] = []
         self.answers: list[Deferred[LoginAccount | None]] = []
         self.lasts = 10**9
-        accounts = MemoryStore(self.clock).accounts
+        accounts = BlockingStore(self.clock).accounts
         self.patch(accounts, "find_login_account", self.read)
         self.known = LoginAccountCache(
             accounts, clock=self.clock.seconds, is_feed_current=lambda: self.hears, size_max=2

@@ -17,7 +17,7 @@ from sora.protocols.sasl.scram import DEFAULT_ITERATIONS, ScramMechanism, make_s
 from sora.storage.interfaces.accounts import AccountStatus, CredentialKind
 from sora.storage.interfaces.credentials import NewCredential
 from sora.storage.interfaces.model import NewMailbox
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 from tests.unit.auth.test_login import COST, PEER, USER, LoginTestCase
 from tests.unit.protocols.sasl.test_scram import make_client_final
 
@@ -26,7 +26,7 @@ MAIN, APP = (make_stored_keys(word, DEFAULT_ITERATIONS) for word in (b"main", b"
 
 class ProofsTests(SynchronousTestCase):
     def setUp(self) -> None:
-        self.store = MemoryStore(Clock())
+        self.store = BlockingStore(Clock())
         self.proofs = ProofVerifier(self.store.accounts, iterations=DEFAULT_ITERATIONS)
 
     def create(self, address: str = USER, scram: str | None = None, hash: str | None = "x") -> Any:

@@ -16,8 +16,16 @@ class TicketTests(UserApiTestCase):
         super().setUp()
         sessions, calls = self.services.sessions, self.store.api_keys
         self.tickets = ConnectionTickets(sessions, calls, calls_kept=1.0, now=self.clock.seconds)
-        id = self.successResultOf(self.store.accounts.read_account(ANN)).permanent_id
-        self.holder = TokenHolder(self.ids[ANN], ANN, REQUEST_SESSION, math.inf, is_owner=False, permanent_id=id)
+        login = self.successResultOf(self.store.accounts.find_login_account(ANN))
+        self.holder = TokenHolder(
+            self.ids[ANN],
+            ANN,
+            REQUEST_SESSION,
+            math.inf,
+            is_owner=False,
+            generation=login.generation,
+            permanent_id=login.permanent_id,
+        )
 
     def redeem(self, ticket: str) -> TokenHolder:
         return self.successResultOf(self.tickets.redeem_ticket(ticket, path="/x", peer=""))

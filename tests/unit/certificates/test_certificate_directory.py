@@ -10,7 +10,7 @@ from sora.certificates.certificate_directory import CertificateDirectory
 from sora.certificates.pair import make_pair_path
 from sora.certificates.vault import PrivateKeyVault
 from sora.storage.interfaces.certificates import CertificateRow
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 from tests.memory_objects import MemoryObjects
 
 NAME = "mail.example.org"
@@ -21,7 +21,7 @@ class MirrorTests(unittest.TestCase):
 
     def setUp(self) -> None:
         self.folder = Path(self.mktemp())
-        self.store, self.objects = MemoryStore(reactor), MemoryObjects(reactor)
+        self.store, self.objects = BlockingStore(reactor), MemoryObjects(reactor)
         self.vault = PrivateKeyVault(self.objects, self.store.accounts)
         self.mirror = CertificateDirectory(self.folder, [NAME], self.store.certificates, self.vault, reactor=reactor)
 

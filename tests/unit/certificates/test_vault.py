@@ -9,7 +9,7 @@ from sora.app.wiring.objects import open_objects
 from sora.certificates.vault import PrivateKeyVault
 from sora.config.load import parse_configuration
 from sora.core.errors import ObjectStoreUnavailable
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 
 KEYS = {"first": "11" * 32, "second": "22" * 32}
 
@@ -19,7 +19,7 @@ class SealingTests(unittest.TestCase):
 
     def setUp(self) -> None:
         self.state = Path(self.mktemp())
-        self.accounts = MemoryStore(reactor).accounts
+        self.accounts = BlockingStore(reactor).accounts
 
     def vault(self, active: str = "", *keys: str, enabled: bool = True) -> PrivateKeyVault:
         """Open the vault as a server does whose configuration names these sealing keys."""

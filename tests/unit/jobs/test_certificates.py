@@ -13,7 +13,7 @@ from sora.certificates.pair import make_pair_path
 from sora.core.errors import ObjectStoreUnavailable
 from sora.jobs.certificates import CertificateMirror
 from sora.storage.interfaces.certificates import CertificateRow
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 from tests.memory_objects import MemoryObjects
 
 
@@ -28,7 +28,7 @@ class CertificateMirrorTests(unittest.TestCase):
         listing = SimpleNamespace(rows={name: CertificateRow(name=name, object_key=name) for name in names})
         stores: Any = SimpleNamespace(list_certificates=lambda: succeed(listing), get=read)
         job = CertificateMirror(CertificateDirectory(folder, names, stores, stores, reactor=reactor), clock=reactor)
-        stuck = MemoryStore(reactor).stuck_items
+        stuck = BlockingStore(reactor).stuck_items
         job.guard_items(stuck, MemoryObjects(reactor))
         await job.step()
         self.assertEqual([make_pair_path(folder, name).exists() for name in names], [False, True])

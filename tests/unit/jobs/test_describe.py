@@ -29,7 +29,7 @@ class DescriberTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.patch(random, "random", lambda: 0.5)
         self.fixture = MailFixture(self)
-        self.clock: Clock = self.fixture.store.state.clock
+        self.clock: Clock = self.fixture.store.clock
         self.inbox = self.fixture.id("INBOX")
         self.reader = RecordingProxy(self.fixture.reader)
         self.describer = self.make_describer()
@@ -58,7 +58,16 @@ class DescriberTests(unittest.SynchronousTestCase):
         return bool(self.successResultOf(ended))
 
     def previews(self) -> list[str]:
-        return [body.described.preview for body in self.fixture.store.state.bodies.values()]
+        return [preview for (preview,) in self.fixture.store.sql("SELECT preview FROM bodies ORDER BY id")]
+
+    def unstage(self, body: int) -> tuple[str, bytes]:
+        """Record a body as uploaded, although the object store lacks it. Returns its object's key and content."""
+        store = self.fixture.store
+        [(key, data)] = store.sql(
+            "SELECT object_key, data FROM bodies JOIN staged_bodies ON body_id = id WHERE id = %s", (body,)
+        )
+        self.successResultOf(store.bodies.record_uploads([BodyId(body)]))
+        return key, bytes(data)
 
     def test_reparse_job_updates_outdated_messages_in_batches(self) -> None:
         self.store_outdated(5)
@@ -68,7 +77,9 @@ class DescriberTests(unittest.SynchronousTestCase):
         self.assertEqual(self.reader.calls, ["read_bodies"] * 3)
         self.assertEqual(read_value(metrics.DESCRIPTION_DONE) - before, 5)
         self.store_outdated(5)
-        self.assertFalse(self.step())
+        # The newest bodies are listed again, but none is read.
+        self.assertIn(False, [self.step() for _ in range(4)])
+        self.assertEqual(self.reader.calls, ["read_bodies"] * 3)
 
     def test_second_process_takes_over_the_reparsing_job_after_its_lock_expires(self) -> None:
         self.patch(job, "_CHECKED_AGAIN", 0)
@@ -107,8 +118,7 @@ class DescriberTests(unittest.SynchronousTestCase):
 
     def test_reparsing_job_continues_after_a_message_whose_body_is_lost(self) -> None:
         self.store_outdated(3)
-        first = self.fixture.store.state.bodies[BodyId(1)]
-        first.staged = None
+        self.unstage(1)
         before = read_value(metrics.DESCRIPTION_FAILED)
         self.assertEqual([self.step() for _ in range(3)], [True, True, False])
         self.assertEqual(self.previews()[1:], ["number 1", "number 2"])
@@ -119,11 +129,10 @@ class DescriberTests(unittest.SynchronousTestCase):
         stuck = self.fixture.store.stuck_items
         self.describer.guard_items(stuck, self.fixture.objects)
         self.store_outdated(2)
-        first = self.fixture.store.state.bodies[BodyId(1)]
-        data, first.staged = first.staged, None
+        key, data = self.unstage(1)
         self.assertEqual([self.step(), self.step()], [True, False])
         self.assertEqual([work.item for work in self.successResultOf(stuck.summarize())], ["body 1"])
-        self.fixture.get_result(self.fixture.objects.put(first.object_key, data or b""))
+        self.fixture.get_result(self.fixture.objects.put(key, data))
         self.clock.advance(10)
         self.assertEqual([self.step(), self.step()], [True, False])
         self.assertEqual((self.previews(), self.successResultOf(stuck.summarize())), (["number 0", "number 1"], []))
@@ -131,9 +140,8 @@ class DescriberTests(unittest.SynchronousTestCase):
     def test_reparsing_job_retries_its_batch_after_an_object_store_outage(self) -> None:
         self.store_outdated(2)
         objects: MemoryObjects = self.fixture.objects
-        for body in self.fixture.store.state.bodies.values():
-            self.fixture.get_result(objects.put(body.object_key, body.staged or b""))
-            body.staged = None
+        for body in (1, 2):
+            self.fixture.get_result(objects.put(*self.unstage(body)))
         objects.is_unavailable = True
         self.failureResultOf(start(self.describer.step()))
         objects.is_unavailable = False
@@ -142,9 +150,8 @@ class DescriberTests(unittest.SynchronousTestCase):
 
     def test_reparsing_job_splits_message_bodies_into_batches_of_limited_size(self) -> None:
         refs = [new_body(message(f"{n}", text="x" * size)) for n, size in enumerate((10, 10, 300, 10))]
-        for body in refs:
-            self.fixture.get_result(self.fixture.store.messages.insert([new_message(self.inbox, body=body)]))
-        stored = [body.ref for body in self.fixture.store.state.bodies.values()]
+        new = [new_message(self.inbox, body=body) for body in refs]
+        stored = [self.fixture.get_result(self.fixture.store.messages.insert([one]))[0].body for one in new]
         portions = [stored[part] for part in split_sizes([ref.size for ref in stored], 100)]
         self.assertEqual([ref.id for portion in portions for ref in portion], [1, 2, 3, 4])
         self.assertTrue(all(len(one) == 1 or sum(ref.size for ref in one) <= 100 for one in portions))

@@ -14,7 +14,7 @@ from sora.observe import metrics, storage_metrics
 from sora.observe.meters import read_value
 from sora.storage.interfaces.accounts import StoreTotals
 from sora.storage.interfaces.backups import BackupRecord
-from tests.memory.backups import MemoryBackups
+from tests.blocking_store import BlockingStore
 
 
 class FakeComponent:
@@ -33,7 +33,7 @@ class WatchTests(unittest.SynchronousTestCase):
         self.clock, self.part = Clock(), FakeComponent()
         self.clock.advance(1_800_000_000)
         accounts: Any = self
-        self.backups = MemoryBackups(self.clock.seconds)
+        self.backups = BlockingStore(self.clock).backups
         self.watch = HealthWatcher(
             {"it": self.part.check_health}, accounts, self.backups, clock=self.clock, hostname="mx", interval=60.0
         )

@@ -10,7 +10,7 @@ from sora import aio
 from sora.core.errors import Busy, DatabaseUnavailable, ObjectStoreUnavailable
 from sora.jobs.item_guard import PROBE_PAUSES, ObjectAccess, StoreOutage
 from sora.jobs.worker import ALL_WORK, BackgroundWorker
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 from tests.memory_objects import MemoryObjects
 
 REFUSED = ObjectStoreUnavailable("403")
@@ -19,7 +19,7 @@ REFUSED = ObjectStoreUnavailable("403")
 class ItemGuardTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
-        self.stuck, self.objects = MemoryStore(self.clock).stuck_items, MemoryObjects(self.clock)
+        self.stuck, self.objects = BlockingStore(self.clock).stuck_items, MemoryObjects(self.clock)
         self.job = BackgroundWorker("job", clock=self.clock, interval=60.0)
         self.job.guard_items(self.stuck, self.objects)
         self.guard = self.job.guard

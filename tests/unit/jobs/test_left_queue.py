@@ -13,7 +13,7 @@ from sora import aio
 from sora.core.errors import Corrupt, DatabaseUnavailable
 from sora.jobs.left_queue import LeftQueueMover
 from sora.storage.interfaces.outbox import DsnOptions, OutgoingMessage, OutgoingReason
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 from tests.memory_objects import MemoryObjects
 
 NOW: Final = 1_800_000_000.0
@@ -39,7 +39,7 @@ class LeftQueueTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.clock, self.path = Clock(), Path(self.mktemp())
         self.clock.advance(NOW)
-        self.store = MemoryStore(self.clock)
+        self.store = BlockingStore(self.clock)
         self.job = LeftQueueMover(
             self.path,
             self.store.outbox,

@@ -34,9 +34,9 @@ from sora.storage.interfaces.carrier import (
 from sora.storage.interfaces.forwards import ForwardTarget, MemberCopy
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.interfaces.outbox import DsnOptions, NewOutgoing, OutboxState, OutgoingMessage, OutgoingReason
+from tests.blocking_store import BlockingStore
 from tests.contract.mail import message, new_body
 from tests.contract.outbox import outgoing
-from tests.memory.store import MemoryStore
 from tests.memory_objects import MemoryObjects
 from tests.metric_values import read_metric
 from tests.uncached_reader import UncachedBodyReader
@@ -66,7 +66,7 @@ class RelayTestCase(SynchronousTestCase):
         self.patch(random, "random", lambda: 0.5)
         self.clock = Clock()
         self.clock.advance(1_800_000_000)
-        self.store = MemoryStore(self.clock)
+        self.store = BlockingStore(self.clock)
         self.account = self.successResultOf(self.store.accounts.create("a@example.org", "", [NewMailbox("INBOX")]))
         self.carrier = FakeCarrier()
         self.member_errors: list[SoraError] = []
@@ -157,10 +157,10 @@ class RelayTests(RelayTestCase):
         looks: list[int] = []
         claim = self.store.outbox.claim
         self.patch(self.store.outbox, "claim", lambda *around, **more: (looks.append(1), claim(*around, **more))[1])
-        self.store.state.announce((MailboxId(7), 3))
+        self.store.feed.notify(MailboxId(7), 3)
         self.clock.advance(0)
         self.assertEqual(looks, [])
-        self.store.interrupt_feed()
+        self.store.feed.notify_lost()
         self.assertEqual(looks, [1])
 
     def test_deferred_outgoing_mail_is_retried_with_backoff_and_finally_bounced(self) -> None:

@@ -8,7 +8,7 @@ from sora.core.errors import Busy
 from sora.core.ids import MailboxId
 from sora.jobs.retention import DayKeeper, Expirer
 from sora.storage.postgres.mail.retention import ExpiryResult, MessageAgeLimits
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 from tests.memory_objects import MemoryObjects
 
 AGES = MessageAgeLimits(86_400.0)
@@ -47,7 +47,7 @@ class LockedRetention:
 class StuckItemTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
-        self.stuck = MemoryStore(self.clock).stuck_items
+        self.stuck = BlockingStore(self.clock).stuck_items
 
     def start(self, job: DayKeeper | Expirer) -> None:
         job.guard_items(self.stuck, MemoryObjects(self.clock))

@@ -23,7 +23,7 @@ class TextIndexerTests(unittest.SynchronousTestCase):
         self.fixture = MailFixture(self)
         self.inbox = self.fixture.id("INBOX")
         self.indexes = RecordingProxy(self.fixture.store.text_indexes)
-        self.clock = self.fixture.store.state.clock
+        self.clock = self.fixture.store.clock
         self.indexer = TextIndexer(self.indexes, clock=self.clock, segment=SEGMENT)
 
     def step(self) -> bool:
@@ -65,10 +65,7 @@ class TextIndexerTests(unittest.SynchronousTestCase):
         self.want()
         self.indexes.holding.add("claim_mailbox")
         running = start(self.indexer.step())
-        state = self.fixture.store.state.mailboxes[self.inbox]
-        self.fixture.store.state.make_tombstones(
-            state, [state.messages[2]], modseq=state.raise_modseq(), actor=self.fixture.actor
-        )
+        self.fixture.expunge(2)
         self.indexes.holding.clear()
         self.indexes.release()
         self.assertTrue(self.successResultOf(running))

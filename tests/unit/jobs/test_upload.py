@@ -18,7 +18,7 @@ from sora.jobs.upload import Uploader
 from sora.observe import metrics
 from sora.observe.meters import read_value
 from sora.storage.interfaces.model import BodyRef, ClaimedUpload
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 from tests.memory_objects import MemoryObjects
 
 
@@ -156,7 +156,7 @@ class UploaderTests(unittest.SynchronousTestCase):
         self.assertEqual(self.bodies.releases, 2)
 
     def test_body_that_fails_again_is_stuck_until_it_is_uploaded_unless_the_store_is_away(self) -> None:
-        stuck, probed = MemoryStore(self.clock).stuck_items, MemoryObjects(self.clock)
+        stuck, probed = BlockingStore(self.clock).stuck_items, MemoryObjects(self.clock)
         self.uploader.guard_items(stuck, probed)
         self.uploader.startService()
         refused, shown = ObjectStoreUnavailable("403"), []

@@ -15,8 +15,8 @@ from sora.protocols.jmap.web_push import PAYLOAD_MAX
 from sora.relay.push_service import PushFailed, PushSubscriptionGone
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.interfaces.push_subscriptions import PushSubscription, SubscriptionOwner
+from tests.blocking_store import BlockingStore
 from tests.contract.push_subscriptions import SUBSCRIPTION
-from tests.memory.store import MemoryStore
 
 
 class FakePushClient:
@@ -39,7 +39,7 @@ class WebPushTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
         self.clock.advance(1_800_000_000)
-        self.store, self.client = MemoryStore(self.clock), FakePushClient()
+        self.store, self.client = BlockingStore(self.clock), FakePushClient()
         self.account = self.successResultOf(self.store.accounts.create("a@example.org", "x", (NewMailbox("INBOX"),)))
         self.owner = SubscriptionOwner(self.account, None, None)
         self.states = {"Email": "s1", "Mailbox": "s1"}

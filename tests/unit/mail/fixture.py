@@ -1,4 +1,4 @@
-"""A memory store with one account, for the tests of the mail use cases."""
+"""A store with one account, for the tests of the mail use cases."""
 
 from typing import Any
 
@@ -10,8 +10,8 @@ from sora.core.ids import MailboxId
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.mail.selected.mailbox_state_cache import MailboxStateCache
 from sora.storage.interfaces.model import Actor, MailboxRow
+from tests.blocking_store import BlockingStore
 from tests.contract.mail import new_message
-from tests.memory.store import MemoryStore
 from tests.memory_objects import MemoryObjects
 from tests.uncached_reader import UncachedBodyReader
 
@@ -51,12 +51,12 @@ class RecordingProxy:
 
 
 class MailFixture:
-    """A memory store with one account, its readers and caches, and shortcuts for tests."""
+    """A store with one account, its readers and caches, and shortcuts for tests."""
 
     def __init__(self, test: Any, **mailbox_states: Any) -> None:
         self.test = test
         clock = Clock()
-        self.store = MemoryStore(clock)
+        self.store = BlockingStore(clock)
         self.objects = MemoryObjects(clock)
         self.reader = UncachedBodyReader(self.store.bodies, self.objects)
         self.mailboxes = RecordingProxy(self.store.mailboxes)
@@ -79,6 +79,23 @@ class MailFixture:
         mailbox = self.id(name)
         new = [new_message(mailbox, raw, **around) for raw in raws or (None,)]
         return [one.uid for one in self.get_result(self.store.messages.insert(new))]
+
+    def expunge(self, uid: int) -> None:
+        """Remove a message from INBOX, as another process would whose notification has not arrived yet."""
+        self.store.feed.is_muted = True
+        self.get_result(self.store.messages.remove(self.id("INBOX"), [uid], self.actor))
+        self.store.feed.is_muted = False
+
+    def set_subject(self, uid: int, subject: str) -> None:
+        """Change the subject by which a message of INBOX is found and sorted, without notifying any process."""
+        [(body,)] = self.store.sql(
+            "SELECT body_id FROM messages WHERE mailbox_id = %s AND uid = %s", (self.id("INBOX"), uid)
+        )
+        self.store.sql("UPDATE bodies SET base_subject = %s WHERE id = %s", (subject, body))
+        self.store.sql(
+            "UPDATE body_texts SET fields = fields || jsonb_build_object('subject', %s) WHERE body_id = %s",
+            (subject, body),
+        )
 
     def open(self, name: str = "INBOX", *, claim_recent: bool = True) -> Any:
         return self.get_result(self.mailbox_states.open(self.account, name, claim_recent=claim_recent))

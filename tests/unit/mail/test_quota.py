@@ -8,7 +8,7 @@ from sora.core.ids import AccountId
 from sora.core.quota import QuotaFillChange, QuotaLimits
 from sora.mail.quota import QuotaUseCases, QuotaWatch, make_root_name
 from sora.storage.interfaces.model import NewMailbox
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 
 ANN, BOB, EVE = "ann@example.org", "bob@example.org", "eve@example.net"
 
@@ -42,7 +42,7 @@ class UseCaseTests(unittest.TestCase):
     """Quota roots."""
 
     async def setUp(self) -> None:
-        self.store = MemoryStore(Clock())
+        self.store = BlockingStore(Clock())
         self.ids = {}
         for address in (ANN, BOB, EVE):
             self.ids[address] = await self.store.accounts.create(address, "hash", [NewMailbox("INBOX")])

@@ -26,9 +26,11 @@ from sora.storage.interfaces.grants import parse_identifier
 from sora.storage.interfaces.mail_store import BodyReader, MailStore
 from sora.storage.interfaces.model import Actor, FetchWant, MailboxRow, NewMailbox
 from sora.storage.interfaces.second_factors import FactorKind, NewFactor
+from tests.blocking_store import BlockingStore
 from tests.contract.mail import message, new_message
 from tests.inline_threads import InlineThreads
-from tests.memory.store import make_memory_storage
+from tests.memory_objects import MemoryObjects
+from tests.uncached_reader import UncachedBodyReader
 from tests.unit.auth.issuer import LINK
 
 T = TypeVar("T")
@@ -48,19 +50,25 @@ def make_id(number: int) -> str:
     return str(UUID(int=number))
 
 
+def make_empty_store(clock: Any, database: str = "main") -> tuple[MailStore, BodyReader]:
+    """Return an empty store and a reader of its bodies."""
+    store = BlockingStore(clock, database=database)
+    return store, UncachedBodyReader(store.bodies, MemoryObjects(clock))
+
+
 class AccountRestoreTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.reactor = InlineThreads()
         self.age = 0
-        self.backup, self.bodies = self.make_store()
+        self.backup, self.bodies = self.make_store(database="other")
         self.live, self.live_bodies = self.make_store()
 
     def wait(self, work: Awaitable[T]) -> T:
         return self.successResultOf(aio.start(work))
 
-    def make_store(self) -> tuple[MailStore, BodyReader]:
+    def make_store(self, database: str = "main") -> tuple[MailStore, BodyReader]:
         """Return a store where Ann has three messages in INBOX and one in Work."""
-        store, _, reader = make_memory_storage(self.reactor)
+        store, reader = make_empty_store(self.reactor, database)
         self.wait(self.fill(store))
         return store, reader
 
@@ -92,7 +100,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         former = self.wait(self.backup.accounts.read_account(ANN)).id
         phone = NewFactor(id="phone", kind=FactorKind.PASSKEY)
         self.wait(self.backup.second_factors.add_factors(former, [phone], are_first=True))
-        self.live, _, self.live_bodies = make_memory_storage(self.reactor)
+        self.live, self.live_bodies = make_empty_store(self.reactor)
         outage = self.patch(self.live.second_factors, "add_factors", lambda *_, **__: fail(DatabaseUnavailable("down")))
         self.failureResultOf(aio.start(self.start_restore(ANN, None)), DatabaseUnavailable)
         account = self.wait(self.live.accounts.read_account(ANN)).id
@@ -154,7 +162,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
 
     def lose_everything(self) -> None:
         """Replace the live store by an empty one, which assigns other values of UIDVALIDITY than the backup has."""
-        self.live, _, self.live_bodies = make_memory_storage(self.reactor)
+        self.live, self.live_bodies = make_empty_store(self.reactor)
         mailboxes = [NewMailbox(str(n)) for n in range(9)]
         self.wait(self.live.accounts.create("carl@example.org", HASH, mailboxes, created_at=DATE.replace(year=2021)))
 
@@ -279,7 +287,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         former = self.wait(self.backup.accounts.read_account(ANN)).id
         for status in (AccountStatus.SUSPENDED, AccountStatus.DELETED):
             self.wait(self.backup.accounts.set_status(former, status))
-            self.live, _, self.live_bodies = make_memory_storage(self.reactor)
+            self.live, self.live_bodies = make_empty_store(self.reactor)
             self.assertTrue(self.restore().suspended)
             self.assertIs(self.wait(self.live.accounts.read_account(ANN)).status, AccountStatus.SUSPENDED)
 
@@ -311,7 +319,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.wait(factors.read_key(former, b"her key"))
         self.wait(factors.add_factors(former, [NewFactor(id="t", kind=FactorKind.TOTP, data="sealed")], are_first=True))
         self.wait(factors.set_required("example.org", is_required=True))
-        self.live, _, self.live_bodies = make_memory_storage(self.reactor)
+        self.live, self.live_bodies = make_empty_store(self.reactor)
         self.restore()
         account, factors = self.wait(self.live.accounts.read_account(ANN)).id, self.live.second_factors
         self.assertEqual([row.data for row in self.wait(factors.list_factors(account))], ["sealed"])
@@ -321,7 +329,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
     def test_restored_account_keeps_its_link_with_a_provider_and_main_passwords_stay_off(self) -> None:
         self.wait(self.backup.accounts.link_provider(self.wait(self.backup.accounts.find_login_account(ANN)), LINK))
         self.wait(self.backup.single_sign_on.set_passwordless("example.org", is_passwordless=True))
-        self.live, _, self.live_bodies = make_memory_storage(self.reactor)
+        self.live, self.live_bodies = make_empty_store(self.reactor)
         self.restore()
         login = self.wait(self.live.accounts.find_login_account(ANN))
         self.assertEqual((login.provider_links, login.credentials[0].is_turned_off), ((LINK,), True))
@@ -330,7 +338,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         former, end = self.wait(self.backup.accounts.read_account(ANN)).id, datetime(2999, 1, 1, tzinfo=UTC)
         self.wait(self.backup.recoveries.set_hold(former, "case 7"))
         self.wait(self.backup.credentials.add(former, NewCredential(hash=HASH, name="a", expires_at=end), count_max=9))
-        self.live, _, self.live_bodies = make_memory_storage(self.reactor)
+        self.live, self.live_bodies = make_empty_store(self.reactor)
         self.restore()
         account = self.wait(self.live.accounts.read_account(ANN))
         self.assertEqual(account.held_for, "case 7")
@@ -405,7 +413,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
     def test_restore_raises_uidnext_by_one_for_each_second_since_the_backup(self) -> None:
         uids = []
         for self.age in (60, 3_600):
-            self.live, _, self.live_bodies = make_memory_storage(self.reactor)
+            self.live, self.live_bodies = make_empty_store(self.reactor)
             self.restore()
             uids.append(self.wait(self.find("INBOX"))[1].uid_next)
         self.assertEqual(uids[1] - uids[0], 3_540)
@@ -432,7 +440,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.assertIn("sora-admin accounts restore", str(error.value))
 
     def test_restore_is_refused_if_the_address_is_now_an_alias_of_another_account(self) -> None:
-        self.live, _, self.live_bodies = make_memory_storage(self.reactor)
+        self.live, self.live_bodies = make_empty_store(self.reactor)
         self.wait(self.live.accounts.create(BOB, HASH, [NewMailbox("INBOX")], aliases=[ANN], created_at=DATE))
         error = self.failureResultOf(aio.start(self.start_restore(ANN)), BackupFailed)
         self.assertIn("is an alias of bob@example.org", str(error.value))

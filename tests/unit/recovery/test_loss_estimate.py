@@ -1,7 +1,6 @@
 """Tests of the sentence that says what would be lost with the host."""
 
 from datetime import UTC, datetime, timedelta
-from types import SimpleNamespace
 from typing import Any
 
 import attrs
@@ -17,8 +16,7 @@ from sora.recovery.backup.disks import PlaceDistance
 from sora.recovery.backup.loss_estimate import LossEstimate, estimate_loss, make_backup_setup, update_backup_lag
 from sora.storage.interfaces.backups import BackupRecord, BackupRisk, FollowingProgress
 from sora.storage.interfaces.journal import JournalRecord
-from tests.memory.backups import MemoryBackups
-from tests.memory.journal import MemoryJournal
+from tests.blocking_store import BlockingStore
 
 NOW = datetime(2026, 5, 1, 12, tzinfo=UTC)
 BUCKET, DIRECTORY = "s3://backups/mail", "/mnt/backup/sora"
@@ -32,8 +30,11 @@ def make_settings(place: str = BUCKET, more: str = "", endpoint: str = "https://
 
 class LossEstimateTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
-        self.store: Any = SimpleNamespace(backups=MemoryBackups(NOW.timestamp), journal=MemoryJournal())
-        self.store.journal.record = JournalRecord(has_base=True)
+        clock = Clock()
+        clock.advance(NOW.timestamp())
+        self.store = BlockingStore(clock)
+        self.journal_record = JournalRecord(has_base=True)
+        self.patch(self.store.journal, "read_record", lambda: succeed(self.journal_record))
         self.settings = make_settings()
         self.distance = PlaceDistance.UNKNOWN
 
@@ -42,7 +43,7 @@ class LossEstimateTests(unittest.SynchronousTestCase):
 
     def follow(self, place: str = BUCKET, *, behind: float = 4, **changes: Any) -> None:
         progress = FollowingProgress(place, "1", NOW - timedelta(seconds=behind), False, NOW, None, 0)
-        self.store.backups.progress = attrs.evolve(progress, **changes)
+        self.patch(self.store.backups, "read_progress", lambda: succeed(attrs.evolve(progress, **changes)))
 
     def estimate(self) -> LossEstimate:
         clock: Any = Clock()
@@ -79,7 +80,7 @@ class LossEstimateTests(unittest.SynchronousTestCase):
         self.back_up()
         self.follow(behind=600, is_current=True)
         self.assert_estimate("no mail would be lost")
-        self.store.journal.record = JournalRecord()
+        self.journal_record = JournalRecord()
         self.assert_estimate("600 s behind", needs_attention=True, step="doctor journal")
 
     def test_backup_counts_if_it_is_later_than_the_copying(self) -> None:
@@ -125,7 +126,7 @@ class LossEstimateTests(unittest.SynchronousTestCase):
 
     def test_rehearsal_is_not_expected_to_copy(self) -> None:
         self.back_up()
-        self.store.journal.record = JournalRecord(has_base=True, is_rehearsal=True)
+        self.journal_record = JournalRecord(has_base=True, is_rehearsal=True)
         self.assert_estimate(SINCE_THE_BACKUP)
 
     def test_new_place_asks_for_its_first_backup(self) -> None:
@@ -165,9 +166,10 @@ class LossEstimateTests(unittest.SynchronousTestCase):
         self.assert_estimate(f"all mail would be lost, because {BUCKET} is on this host", step="backup.place")
 
     def test_mail_in_a_remote_object_store_survives_only_with_a_journal_or_a_remote_database(self) -> None:
-        self.settings, self.store.journal.lag = REMOTE_MAIL, 3.0
+        self.settings = REMOTE_MAIL
+        self.patch(self.store.journal, "measure_lag", lambda: succeed(3.0))
         self.assert_estimate("its keys would be lost, and the last 3 s of mail", step="backup --to")
-        self.store.journal.record = JournalRecord()
+        self.journal_record = JournalRecord()
         self.assert_estimate("all mail would be lost", step="backup --to")
         self.settings += '[database]\nhosts = ["db.example.org"]'
         self.assert_estimate("no mail would be lost", step="backup --to")

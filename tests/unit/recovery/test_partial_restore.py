@@ -14,10 +14,10 @@ from sora.recovery.restore import mailbox_pairs
 from sora.recovery.restore.account_restore import AccountRestore, AccountWishes
 from sora.recovery.restore.mail_restore import AccountRestoreResult, MailboxOutcome
 from sora.storage.interfaces.model import FlagChange, MailboxRow, NewMailbox
+from tests.blocking_store import BlockingStore
 from tests.contract.mail import message, new_message
 from tests.inline_threads import InlineThreads
-from tests.memory.store import make_memory_storage
-from tests.unit.recovery.test_account_restore import ACTOR, ANN, DATE, HASH, describe, make_id
+from tests.unit.recovery.test_account_restore import ACTOR, ANN, DATE, HASH, describe, make_empty_store, make_id
 
 T = TypeVar("T")
 MAIL = {
@@ -32,8 +32,8 @@ class PartialRestoreTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.patch(mailbox_pairs, "PAGE", 2)
         self.reactor = InlineThreads()
-        self.saved, _, self.bodies = make_memory_storage(self.reactor)
-        self.live = make_memory_storage(self.reactor)[0]
+        self.saved, self.bodies = make_empty_store(self.reactor, "other")
+        self.live = BlockingStore(self.reactor)
         for store in (self.saved, self.live):
             boxes = [NewMailbox("INBOX"), NewMailbox("Away", "\\Trash")]
             self.account = self.wait(store.accounts.create(ANN, HASH, boxes, permanent_id=make_id(1)))
@@ -127,7 +127,7 @@ class PartialRestoreTests(unittest.SynchronousTestCase):
         self.assertEqual(str(error), "the saved state has no mailbox Wrok (similar names: Work)")
 
     def test_lost_account_is_created_neither_by_a_dry_run_nor_for_one_mailbox(self) -> None:
-        self.live = make_memory_storage(self.reactor)[0]
+        self.live = BlockingStore(self.reactor)
         result = self.restore(dry_run=True)
         self.assertEqual((result.created, result.messages), (True, 8))
         self.assertIn("is gone", str(self.assertRaises(BackupFailed, self.restore, "Work")))

@@ -22,7 +22,7 @@ from sora.net.timer_wheel import TimerWheel
 from sora.protocols.sasl import passwords
 from sora.servers.managesieve import ManageSieveFactory, ManageSieveProtocol, ManageSieveServices
 from sora.storage.interfaces.model import NewMailbox
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 from tests.unit.auth.test_login import COST, FakeHashing
 
 USER, PASSWORD = "user@example.org", "geheim"
@@ -43,7 +43,7 @@ class SecureTransport(StringTransport):
 class ManageSieveCase(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
-        store = self.store = MemoryStore(self.clock)
+        store = self.store = BlockingStore(self.clock)
         hashed = passwords.hash_password(PASSWORD, cost=COST)
         self.successResultOf(store.accounts.create(USER, hashed, [NewMailbox("INBOX")]))
         gate = SignInGate(

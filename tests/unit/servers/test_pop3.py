@@ -29,8 +29,8 @@ from sora.protocols.pop3.responses import stuff_dots
 from sora.protocols.sasl import passwords
 from sora.servers.pop3 import Pop3Factory, Pop3Protocol, Pop3Services
 from sora.storage.interfaces.model import Actor, FetchWant, FlagChange, NewMailbox
+from tests.blocking_store import BlockingStore
 from tests.contract.mail import new_message
-from tests.memory.store import MemoryStore
 from tests.memory_objects import MemoryObjects
 from tests.metric_values import read_metric
 from tests.uncached_reader import UncachedBodyReader
@@ -76,7 +76,7 @@ class Pop3Case(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.clock = Clock()
-        self.store = MemoryStore(self.clock)
+        self.store = BlockingStore(self.clock)
         hashed = passwords.hash_password(PASSWORD, cost=COST)
         self.account = self.successResultOf(self.store.accounts.create(USER, hashed, [NewMailbox("INBOX")]))
         self.inbox = self.successResultOf(self.store.mailboxes.find(self.account, "INBOX"))

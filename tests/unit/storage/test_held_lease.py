@@ -10,7 +10,7 @@ from sora import aio
 from sora.core.errors import DatabaseUnavailable
 from sora.storage.held_lease import RELEASE_TIMEOUT, hold_lease
 from sora.storage.interfaces.leases import LeaseLost
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 
 
 class HeldLeaseTests(unittest.SynchronousTestCase):
@@ -18,7 +18,7 @@ class HeldLeaseTests(unittest.SynchronousTestCase):
 
     def setUp(self) -> None:
         self.clock, self.database_clock = Clock(), Clock()
-        self.leases = MemoryStore(self.database_clock).leases
+        self.leases = BlockingStore(self.database_clock).leases
         self.work: Deferred[None] = Deferred()
 
     def hold(self, *, resumes: bool = False) -> "Deferred[None]":

@@ -2,7 +2,7 @@
 
 All methods return Deferreds. All may fail with `DatabaseUnavailable` or `Busy`; methods that change something may also
 fail with `CommitUnknown`. Other errors are named. Mailbox names are already canonical (`INBOX` in capitals, Unicode
-NFC, "/" between levels). Implementations: `postgres` and, for tests, `tests/memory`.
+NFC, "/" between levels). `storage/postgres` implements them.
 
 `reader` is an account that has a private \\Seen in mailboxes of other accounts. Results then contain the reader's
 \\Seen instead of the owner's, the later of the two modseqs where the reader's \\Seen changed, and the reader's number

@@ -17,6 +17,7 @@ from sora.recovery.storage_check import StorageCheck
 from sora.servers.admin_api.calls import WRONG_KEY_DELAY
 from sora.servers.http.connection_limits import HttpConnectionLimits
 from sora.servers.http.server import ApiFactory
+from tests.long import long_test
 from tests.unit.admin.commands import test_accounts, test_credentials, test_recovery, test_relay, test_sieve
 from tests.unit.admin.test_cli import USER, CliTestCase
 from tests.unit.servers.admin_api import api_case
@@ -32,7 +33,7 @@ class RemoteCliTestCase(CliTestCase):
         self.config.write_text(self.config.read_text() + REMOTE_CONFIG)
         self.patch(os, "environ", {**os.environ, "SORA_CONFIG": str(self.config)})
         self.api = api_case.ApiTestCase()
-        self.api.setUp()
+        self.api.serve_store(self.storage.store)
         self.serve()
         self.asked: list[str] = []
         self.patch(RemoteOperationCaller, "_send_once", self._send_request)
@@ -61,6 +62,7 @@ class RemoteCliTestCase(CliTestCase):
         raise NothingKept(["no server has kept anything here"])
 
 
+@long_test
 class AddressTests(test_accounts.AddressTests, RemoteCliTestCase):
     """Address commands through the HTTP API."""
 
@@ -73,10 +75,12 @@ class SieveTests(test_sieve.SieveTests, RemoteCliTestCase):
     """Sieve commands through the HTTP API."""
 
 
+@long_test
 class RelayTests(test_relay.RelayTests, RemoteCliTestCase):
     """Relay commands through the HTTP API."""
 
 
+@long_test
 class RecoveryTests(test_recovery.RecoveryTests, RemoteCliTestCase):
     """Recovery commands through the HTTP API."""
 

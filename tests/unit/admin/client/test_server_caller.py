@@ -17,6 +17,7 @@ from sora.app.wiring.operation_requests import OperationRequests
 from sora.config.location import compute_digest
 from sora.config.model import Configuration
 from sora.core.process_requests import BEGIN_COMMAND, ProcessRequest
+from tests.long import long_test
 from tests.unit.admin.commands import test_accounts, test_audit, test_credentials, test_recovery, test_relay, test_sieve
 from tests.unit.admin.test_cli import USER, CliTestCase
 from tests.unit.servers.admin_api import api_case
@@ -28,7 +29,7 @@ class RunningServerTestCase(CliTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.api = api_case.ApiTestCase()
-        self.api.setUp()
+        self.api.serve_store(self.storage.store)
         self.requests: list[str] = []
         self.opener = self._open
         self.patch(invocation, "open_configured", self.opener)
@@ -51,10 +52,12 @@ class RunningServerTestCase(CliTestCase):
         return CliRunner().invoke(main, list(arguments), input=stdin, obj=called)
 
 
+@long_test
 class AddressTests(test_accounts.AddressTests, RunningServerTestCase):
     """Addresses, by way of the server."""
 
 
+@long_test
 class SieveTests(test_sieve.SieveTests, RunningServerTestCase):
     """Filter scripts, by way of the server."""
 
@@ -63,10 +66,12 @@ class RelayTests(test_relay.RelayTests, RunningServerTestCase):
     """Outgoing mail, by way of the server."""
 
 
+@long_test
 class RecoveryTests(test_recovery.RecoveryTests, RunningServerTestCase):
     """Deleted mail, by way of the server."""
 
 
+@long_test
 class CredentialsTests(test_credentials.CredentialsTests, RunningServerTestCase):
     """Passwords of programs, by way of the server."""
 

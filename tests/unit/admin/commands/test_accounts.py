@@ -7,7 +7,7 @@ from sora.core.quota import QuotaLimits
 from sora.host.setup import host
 from sora.host.setup.postfix_domains import OWN_TRANSPORT
 from sora.protocols.sasl.passwords import hash_password, verify_password
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 from tests.unit.admin.test_cli import USER, CliTestCase
 
 OTHER = "other@example.com"
@@ -90,7 +90,9 @@ class AddressTests(CliTestCase):
         self.assertEqual(self.admin("accounts", "purge-domain", "--domain", "example.com", stdin="n\n").exit_code, 1)
         for _ in range(2):
             self.run_ok("accounts", "purge-domain", "--domain", "example.com", "--yes")
-        self.successResultOf(self.storage.store.bodies.collect_garbage(grace=1e9, generation=0.0, limit=9))
+        # Each step removes one account.
+        for _ in range(2):
+            self.successResultOf(self.storage.store.bodies.collect_garbage(grace=86_400.0, generation=0.0, limit=9))
         [left] = [json.loads(line) for line in self.run_ok("accounts", "list", "--json").splitlines()]
         self.assertEqual((left["address"], left["aliases"]), ("carl@example.net", []))
 
@@ -302,7 +304,7 @@ class QuotaTests(CliTestCase):
 
     def setUp(self) -> None:
         super().setUp()
-        self.storage.store = MemoryStore(self.clock, quota=QuotaLimits(messages=100, mailboxes=10))
+        self.storage.store = BlockingStore(self.clock, quota=QuotaLimits(messages=100, mailboxes=10))
 
     def limits(self, address: str = USER) -> QuotaLimits:
         account = self.successResultOf(self.storage.store.accounts.read_account(address)).id
@@ -314,7 +316,7 @@ class QuotaTests(CliTestCase):
         self.run_ok("quota", "set", "--email", OTHER, "--mailboxes", "none")
         self.assertEqual(self.limits(), QuotaLimits(storage=10_485_760, messages=100, mailboxes=10))
         # The configuration is changed, and the server started anew.
-        self.storage.store.state.default_quota = QuotaLimits(messages=200, mailboxes=20)
+        self.storage.store = self.storage.store.restart(quota=QuotaLimits(messages=200, mailboxes=20))
         self.assertEqual(self.limits(), QuotaLimits(storage=10_485_760, messages=200, mailboxes=20))
         self.assertEqual(self.limits(OTHER), QuotaLimits(messages=200))
         self.run_ok("accounts", "update", "--email", USER, "--quota", "none")

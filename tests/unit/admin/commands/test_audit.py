@@ -1,4 +1,4 @@
-"""`sora-admin audit` and `sora-admin messages trace` over a store in memory."""
+"""`sora-admin audit` and `sora-admin messages trace`."""
 
 import csv
 import io

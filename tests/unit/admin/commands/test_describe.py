@@ -1,7 +1,8 @@
-"""`sora-admin describe` over a store in memory."""
+"""`sora-admin describe`."""
 
 import json
 
+from sora.core.ids import BodyId
 from sora.mime.description import VERSION
 from sora.storage.interfaces.model import NewMailbox
 from tests.contract.mail import new_body, new_message
@@ -26,13 +27,12 @@ class DescribeTests(CliTestCase):
         )
         report = json.loads(self.run_ok("describe", "--all", "--json", "-c", str(self.config)))
         self.assertEqual(report, {"bodies": 2, "described": 2, "unread": 0})
-        previews = [body.described.preview for body in self.storage.store.state.bodies.values()]
-        self.assertEqual(previews, ["0 of 0", "1 of 0", "0 of 1", "1 of 1"])
+        previews = [preview for (preview,) in self.storage.store.sql("SELECT preview FROM bodies")]
+        self.assertCountEqual(previews, ["0 of 0", "1 of 0", "0 of 1", "1 of 1"])
         self.assertEqual(self.run_ok("describe", "--all", "-c", str(self.config)), "0 descriptions renewed\n")
 
     def test_reparse_command_reports_unreadable_bodies(self) -> None:
-        first = next(iter(self.storage.store.state.bodies.values()))
-        first.staged = None
+        self.successResultOf(self.storage.store.bodies.record_uploads([BodyId(1)]))
         result = self.admin("describe", "--all", "-c", str(self.config))
         self.assertEqual(result.exit_code, 1)
         self.assertIn("3 descriptions renewed, 1 could not be read", result.output)

@@ -1,4 +1,4 @@
-"""`sora-admin messages` and `sora-admin mailboxes` over a store in memory."""
+"""`sora-admin messages` and `sora-admin mailboxes`."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""`sora-admin relay` over a store in memory."""
+"""`sora-admin relay`."""
 
 import json
 

@@ -7,7 +7,7 @@ from typing import Any
 from sora.admin.client import local_caller
 from sora.core.errors import BodyUnavailable
 from sora.core.process_requests import ProcessRequest
-from tests.contract.mail import message, new_message
+from tests.contract.mail import message, new_body, new_message
 from tests.unit.admin.test_cli import USER, CliTestCase
 
 CACHE = {"process": 7, "objects": 3, "octets": 600, "capacity": 1_000, "hits": 3, "misses": 1, "uptime": 3_700.0}
@@ -100,7 +100,8 @@ class UploaderTests(CliTestCase):
         account = self.successResultOf(store.accounts.read_account(USER)).id
         inbox = self.successResultOf(store.mailboxes.find(account, "INBOX")).id
         raw = message("Hi")
-        [stored] = self.successResultOf(store.messages.insert([new_message(inbox, raw)]))
+        body = new_body(raw, scope="domain/example.com")
+        [stored] = self.successResultOf(store.messages.insert([new_message(inbox, body=body)]))
         named = ("--email", USER, "--hash", stored.body.hash.hex())
         file = Path(self.mktemp())
         told = self.run_ok("verify", "hash", *named, "--download", str(file))

@@ -1,4 +1,4 @@
-"""`sora-admin messages search`, and the check of one account, over a store in memory."""
+"""`sora-admin messages search`, and the check of one account, over a store."""
 
 import json
 from typing import Any

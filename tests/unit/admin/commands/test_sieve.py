@@ -1,4 +1,4 @@
-"""`sora-admin sieve` over a store in memory."""
+"""`sora-admin sieve`."""
 
 import json
 

@@ -38,4 +38,4 @@ class DryRunTests(CliTestCase):
     def test_dovecot_migration_reports_a_missing_target_account(self) -> None:
         result = self.admin(*self.words, "--user", "nobody@example.com")
         self.assertEqual(result.exit_code, 1, result.output)
-        self.assertIn("no account has the address nobody@example.com", result.stderr)
+        self.assertRegex(result.stderr, "nobody@example.com: .*no account has this address")

@@ -25,6 +25,7 @@ from tests.unit.admin.test_cli import CliTestCase
 class HostProgramTests(CliTestCase):
     def setUp(self) -> None:
         super().setUp()
+        self.no_postfix.restore()
         self.patch(host, "SYSTEM_PROGRAM_FOLDERS", (str(self.folder),))
         environment = mock.patch.dict(os.environ, PATH=str(self.folder / "bin"))
         environment.start()

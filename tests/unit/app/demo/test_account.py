@@ -16,7 +16,7 @@ from sora.config.load import parse_configuration
 from sora.core.listening import TcpAddress
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.protocols.sasl.passwords import verify_password
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 
 COST = "[auth]\nbcrypt_cost = 10\n"
 DATABASE = '[database]\nhosts = ["db.example.org"]\n'
@@ -36,7 +36,7 @@ class DemoAccountTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.state = Path(self.mktemp())
         self.state.mkdir()
-        self.store = MemoryStore(Clock())
+        self.store = BlockingStore(Clock())
         self.addresses = {"lmtp": TcpAddress("127.0.0.1", 2003), "imap": TcpAddress("", 1143)}
 
     def start_demo(self, tables: str = "") -> list[str]:

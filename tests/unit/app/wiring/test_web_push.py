@@ -10,14 +10,14 @@ from sora.app.wiring import web_push
 from sora.app.wiring.server_services import ServerServices
 from sora.config.load import parse_configuration
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
+from tests.blocking_store import BlockingStore
 from tests.contract.mail import new_message
-from tests.memory.store import MemoryStore
 
 
 class PushedStateTests(unittest.SynchronousTestCase):
     def test_delivery_changes_the_pushed_state_of_quotas(self) -> None:
         clock = MemoryReactorClock()
-        store = MemoryStore(clock)
+        store = BlockingStore(clock)
         account = self.successResultOf(store.accounts.create("ann@example.org", None, DEFAULT_MAILBOXES))
         self.successResultOf(store.quotas.update_limits(account, {"storage": 1_000_000}))
         self.patch(web_push, "PushServiceClient", lambda *_, **__: None)

@@ -143,6 +143,7 @@ class DoctorTestCase(CliTestCase):
             "--add-alias",
             "postmaster@example.org",
         )
+        self.storage.store.mark_as_checked()
         self.now = datetime.fromtimestamp(self.clock.seconds(), UTC)
         self.successResultOf(self.storage.store.backups.record(BackupRecord(self.now, "/srv/backup", 1)))
         self.patch(DiskProbe, "find_distance", lambda *_: succeed(self.distance))
@@ -160,7 +161,10 @@ class DoctorTestCase(CliTestCase):
         return self.records.get((name, type), [])
 
     def examine(self, *names: str) -> list[DoctorFinding]:
-        """Return the findings of the named checks, or of all. Skipped checks and sound backups have none."""
+        """Return the findings of the named checks, or of all that start no process.
+
+        Skipped checks and sound backups have none.
+        """
         values: dict[str, Any] = {
             "configuration": parse_configuration(self.config_text, self.config).with_state_directory(self.folder),
             "config": Path("/etc/sora.toml"),
@@ -175,7 +179,7 @@ class DoctorTestCase(CliTestCase):
         }
         service = ExaminedService(read_health=partial(read_health, values["configuration"], values["clock"]), **values)
         found: list[DoctorFinding] = []
-        for name in names or CHECKS:
+        for name in names or [name for name in CHECKS if name != "attachments"]:
             found += self.successResultOf(Deferred.fromCoroutine(run_check(CHECKS[name], service)))
         findings = [one for one in found if one.next_step or "if this host vanished" not in one.text]
         return [finding for finding in findings if not isinstance(finding, SkippedCheck)]

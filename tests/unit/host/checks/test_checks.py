@@ -3,8 +3,9 @@
 from datetime import timedelta
 from ipaddress import ip_address
 
-from twisted.internet.defer import fail
+from twisted.internet.defer import fail, succeed
 
+from sora.admin.doctor.examination import CHECKS
 from sora.core.errors import ObjectStoreUnavailable
 from sora.host.checks.host_probe import WaitingMail
 from sora.host.configuration_check import RemarkSeverity
@@ -20,7 +21,7 @@ WARNING = RemarkSeverity.WARNING
 
 class HostTests(DoctorTestCase):
     def test_doctor_reports_nothing_for_a_healthy_service(self) -> None:
-        self.assertEqual(self.examine(), [])
+        self.assertEqual(self.examine(*CHECKS), [])
 
     def test_doctor_reports_a_stopped_server(self) -> None:
         self.service["server_problem"] = "no server answers at /var/lib/sora/control"
@@ -79,7 +80,7 @@ class HostTests(DoctorTestCase):
         self.assert_next_step("on the machine that runs this container", about="clock", severity=WARNING)
 
     def test_doctor_warns_if_no_backup_exists(self) -> None:
-        self.storage.store.backups._records.clear()
+        self.storage.store.sql("DELETE FROM backups")
         self.assert_next_step("sora-admin backup --to", about="all mail would be lost", severity=WARNING)
 
     def test_doctor_only_warns_if_the_backups_are_on_the_disk_of_the_mail(self) -> None:
@@ -87,7 +88,8 @@ class HostTests(DoctorTestCase):
         self.assert_next_step("set backup.place", about="/srv/backup is on the same disk", severity=WARNING)
 
     def test_doctor_warns_if_the_last_backup_is_old(self) -> None:
-        self.storage.store.backups._records[:] = [BackupRecord(self.now - timedelta(days=3), "/srv/backup", 1)]
+        self.storage.store.sql("DELETE FROM backups")
+        self.storage.store.backups.record(BackupRecord(self.now - timedelta(days=3), "/srv/backup", 1))
         self.assert_next_step("backup --to /srv/backup", about="the last backup is of", severity=WARNING)
 
 
@@ -227,12 +229,13 @@ class MailTests(DoctorTestCase):
         self.assertEqual(self.examine("addresses"), [])
 
     def test_doctor_names_an_address_whose_mail_waits_for_a_later_account(self) -> None:
-        self.storage.store.journal.awaited = ["later@example.org"]
+        self.patch(self.storage.store.journal, "list_awaited_addresses", lambda limit: succeed(["later@example.org"]))
         (finding,) = self.examine("addresses")
         self.assertIn("mail for later@example.org waits", finding.text)
 
     def test_doctor_says_why_a_database_waits_for_the_operator(self) -> None:
-        self.storage.store.journal.record = JournalRecord(hold="another database has written the newest segment")
+        record = JournalRecord(hold="another database has written the newest segment")
+        self.patch(self.storage.store.journal, "read_record", lambda: succeed(record))
         for check in ("journal", "addresses"):
             (finding,) = self.examine(check)
             self.assertEqual(finding.next_step, "another database has written the newest segment")
@@ -240,14 +243,15 @@ class MailTests(DoctorTestCase):
     def test_doctor_reports_that_mail_waits_while_the_object_store_cannot_rule_out_a_restore(self) -> None:
         self.patch(type(self.storage), "compare_with_journal", lambda _: fail(ObjectStoreUnavailable("no answer")))
         self.assertIn("cannot be compared", self.examine("journal")[0].text)
-        self.storage.store.journal.record = JournalRecord(is_checked=False)
+        record = JournalRecord(is_checked=False)
+        self.patch(self.storage.store.journal, "read_record", lambda: succeed(record))
         (finding,) = self.examine("journal")
         self.assertEqual((finding.text.startswith("all mail waits"), finding.next_step), (True, "no answer"))
 
     def test_doctor_reports_a_journal_that_is_more_than_five_minutes_behind(self) -> None:
-        self.storage.store.journal.lag = 300.0
+        self.patch(self.storage.store.journal, "measure_lag", lambda: succeed(300.0))
         self.assertEqual(self.examine("journal"), [])
-        self.storage.store.journal.lag = 600.0
+        self.patch(self.storage.store.journal, "measure_lag", lambda: succeed(600.0))
         self.assertIn("the journal is 10 minutes behind", self.examine("journal")[0].text)
 
     def test_doctor_sends_no_test_mail_to_a_forward_and_names_lists_that_reach_nobody(self) -> None:

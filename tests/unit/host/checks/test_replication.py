@@ -3,6 +3,7 @@
 from typing import Any
 
 import attrs
+from twisted.internet.defer import succeed
 
 from sora import aio
 from sora.host.configuration_check import RemarkSeverity
@@ -25,20 +26,23 @@ def make_state(standby: DatabaseHostState = STANDBY, *, require_standby: bool = 
 
 
 class ReplicationFindingTests(DoctorTestCase):
+    def set_state(self, state: ReplicationState) -> None:
+        self.patch(self.storage.store.replication, "read_state", lambda: succeed(state))
+
     def assert_finding(self, state: ReplicationState, severity: RemarkSeverity, text: str) -> None:
-        self.storage.store.replication.state = state
+        self.set_state(state)
         _, finding = self.examine("replication")
         self.assertIn(text, finding.text)
         self.assertIs(finding.severity, severity)
 
     def read_metrics(self, state: ReplicationState) -> dict[tuple[str, str], float]:
-        self.storage.store.replication.state = state
+        self.set_state(state)
         self.successResultOf(aio.start(update_replication_metrics(self.storage.store.replication)))
         [chapter] = [part for part in metrics.REGISTRY.parts if part.title == "Replication"]
         return {(series.name, series.labels[0][1]): value for series, value in chapter.take_snapshot().items()}
 
     def test_doctor_shows_the_primary_and_the_lag_of_each_standby_if_replication_is_healthy(self) -> None:
-        self.storage.store.replication.state = make_state()
+        self.set_state(make_state())
         [finding] = self.examine("replication")
         self.assertIs(finding.severity, RemarkSeverity.INFO)
         self.assertEqual(
@@ -48,13 +52,13 @@ class ReplicationFindingTests(DoctorTestCase):
         )
 
     def test_doctor_does_not_take_a_promoted_server_without_a_standby_for_the_primary(self) -> None:
-        self.storage.store.replication.state = make_state(DatabaseHostState("c", is_primary=True, timeline=4))
+        self.set_state(make_state(DatabaseHostState("c", is_primary=True, timeline=4)))
         described, finding = self.examine("replication")
         self.assertIn("primary a", described.text)
         self.assertIn("stop c if it was promoted by mistake", finding.next_step)
 
     def test_doctor_says_nothing_about_replication_of_a_single_server(self) -> None:
-        self.storage.store.replication.state = ReplicationState((DatabaseHostState("a", is_primary=True),))
+        self.set_state(ReplicationState((DatabaseHostState("a", is_primary=True),)))
         self.assertEqual(self.examine("replication"), [])
 
     def test_doctor_warns_of_settings_that_make_failover_unsafe(self) -> None:

@@ -1,4 +1,4 @@
-"""A deliverer over the in-memory store, with parsing that costs nothing."""
+"""A deliverer over the store, with parsing that costs nothing."""
 
 from collections.abc import Coroutine
 from typing import Any
@@ -15,7 +15,7 @@ from sora.mail.reading.part_reader import run_at_once
 from sora.mail.storing.append import Appender, DedupScope, DescribedBody
 from sora.mime.description import BodyDescription
 from sora.storage.interfaces.model import FetchRow, FetchWant, NewMailbox
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 from tests.memory_objects import MemoryObjects
 
 ENVELOPE = DeliveryEnvelope("sender@example.net", "client.example.net", "192.0.2.7", "LMTP")
@@ -56,7 +56,7 @@ class DeliverCase(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
         self.clock.advance(1_700_000_000)
-        self.store = MemoryStore(self.clock)
+        self.store = BlockingStore(self.clock)
         self.objects = MemoryObjects(self.clock)
         self.messages: Any = self.store.messages
         self.mailboxes: Any = self.store.mailboxes

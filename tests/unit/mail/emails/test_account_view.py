@@ -13,8 +13,8 @@ from sora.mail.emails.account_view_cache import AccountViewCache
 from sora.mail.reading.message_reader import MessageReader
 from sora.mail.selected.mailbox_state_cache import MailboxStateCache
 from sora.storage.interfaces.model import FlagChange, NewMailbox
+from tests.blocking_store import BlockingStore
 from tests.contract.mail import new_message
-from tests.memory.store import MemoryStore
 from tests.memory_objects import MemoryObjects
 from tests.uncached_reader import UncachedBodyReader
 
@@ -24,7 +24,7 @@ class AccountViewTests(unittest.SynchronousTestCase):
 
     def setUp(self) -> None:
         clock = Clock()
-        self.store = MemoryStore(clock)
+        self.store = BlockingStore(clock)
         boxes = [NewMailbox(name) for name in ("INBOX", "a", "b", "c")]
         self.account = self.successResultOf(self.store.accounts.create("ann@example.org", None, boxes))
         self.mailbox_states = MailboxStateCache(self.store.mailboxes, self.store.feed)

@@ -7,9 +7,10 @@ from twisted.trial import unittest
 
 from sora.aio import start
 from sora.mail.emails import thread_linking
-from sora.storage.interfaces.model import NewMailbox
+from sora.storage.interfaces.model import FetchWant, NewMailbox
+from tests.blocking_store import BlockingStore
 from tests.contract.thread_links import make_parsed_message
-from tests.memory.store import MemoryStore
+from tests.long import long_test
 
 
 def group_by_shared_ids(messages: list[set[int]]) -> set[frozenset[int]]:
@@ -23,11 +24,13 @@ def group_by_shared_ids(messages: list[set[int]]) -> set[frozenset[int]]:
 
 
 class ThreadLinkingTests(unittest.SynchronousTestCase):
+    seed_count = 8
+
     def test_messages_that_reference_a_common_message_id_form_one_thread(self) -> None:
-        for seed in range(60):
+        for seed in range(self.seed_count):
             chance = random.Random(seed)  # noqa: S311  no secret
             self.patch(thread_linking, "PAGE_SIZE", chance.choice((1, 3, 50)))
-            store = MemoryStore(Clock())
+            store = BlockingStore(Clock())
             account = self.successResultOf(store.accounts.create("ann@example.org", None, [NewMailbox("INBOX")]))
             inbox = self.successResultOf(store.mailboxes.find(account, "INBOX")).id
             linker, messages = thread_linking.ThreadLinker(store.thread_links), []
@@ -41,6 +44,13 @@ class ThreadLinkingTests(unittest.SynchronousTestCase):
                 messages.append(set(ids))
                 if chance.random() < 0.2 or number == 24:
                     self.successResultOf(start(linker.link_messages(account)))
-            threads = [message.thread for message in store.state.mailboxes[inbox].messages.values()]
+            threads = [
+                row.thread for row in self.successResultOf(store.messages.fetch(inbox, range(1, 26), FetchWant.THREAD))
+            ]
             found = {frozenset(at for at, other in enumerate(threads) if other == thread) for thread in threads}
             self.assertEqual(found, group_by_shared_ids(messages), seed)
+
+
+@long_test
+class LongThreadLinkingTests(ThreadLinkingTests):
+    seed_count = 60

@@ -215,7 +215,7 @@ class EventRecordingTests(EventCase):
         self.assertFalse(notes.may_have_script(other))
         away = fail(DatabaseUnavailable("away"))
         self.patch(self.world.store.mailbox_events, "find_scripted_mailboxes", lambda mailbox=None: away)
-        self.world.store.interrupt_feed()
+        self.world.store.feed.notify_lost()
         self.assertTrue(notes.may_have_script(other))
 
     def test_imapsieve_records_events_while_the_latest_question_about_a_mailbox_is_unanswered(self) -> None:

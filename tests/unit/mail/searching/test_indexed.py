@@ -78,7 +78,7 @@ class SearchTextsTests(unittest.SynchronousTestCase):
             self.assertEqual(self.find(body(text)), [int(text[-1]) + 1])
             self.assertEqual((self.indexes.asked, self.messages.asked), ([(7, wanted)], [None]))
         self.fixture.get_result(
-            TextIndexer(self.fixture.store.text_indexes, clock=self.fixture.store.state.clock, segment=8).step()
+            TextIndexer(self.fixture.store.text_indexes, clock=self.fixture.store.clock, segment=8).step()
         )
         self.assertEqual(self.find(body("word12")), [3])
         # The candidate, and what came after the index was made.
@@ -92,7 +92,7 @@ class SearchTextsTests(unittest.SynchronousTestCase):
         self.view = SessionView(self.mailbox.version, recent_from=1)
         for text in ("first", "second"):
             self.find(keys.make_reader_criterion(keys.SearchField.TEXT, text))
-        indexer = TextIndexer(self.fixture.store.text_indexes, clock=self.fixture.store.state.clock, segment=8)
+        indexer = TextIndexer(self.fixture.store.text_indexes, clock=self.fixture.store.clock, segment=8)
         while self.fixture.get_result(indexer.step()):
             pass
 
@@ -181,7 +181,7 @@ class SearchTextsTests(unittest.SynchronousTestCase):
         self.find(body("first"))
         self.find(body("second"))
         self.fixture.get_result(
-            TextIndexer(self.fixture.store.text_indexes, clock=self.fixture.store.state.clock, segment=8).step()
+            TextIndexer(self.fixture.store.text_indexes, clock=self.fixture.store.clock, segment=8).step()
         )
         self.assertEqual(self.find(body("nowhere"), keys.FlagCriterion(SEEN), keys.AndOperator(2)), [])
         self.assertEqual((len(self.indexes.asked), self.messages.asked), (1, []))

@@ -69,8 +69,7 @@ class SearchTests(unittest.SynchronousTestCase):
         subject = SearchCriteria((keys.TextCriterion(keys.SearchField.SUBJECT, "two"),))
         for _ in range(3):
             self.assertEqual(self.successResultOf(start(searcher.search(self.mailbox, self.view, subject))), [2])
-        body = self.fixture.store.state.mailboxes[self.mailbox.row.id].messages[1].body
-        body.described.fields["subject"] = "twofold"
+        self.fixture.set_subject(1, "twofold")
         searcher.forget(self.mailbox.row.id)
         self.assertEqual(self.successResultOf(start(searcher.search(self.mailbox, self.view, subject))), [1, 2])
 
@@ -158,10 +157,7 @@ class SearchTests(unittest.SynchronousTestCase):
 
         self.assertEqual([run_search("o") for _ in range(3)], [[1, 2]] * 3)
         self.fixture.deliver(message("four"))
-        state = self.fixture.store.state.mailboxes[self.mailbox.row.id]
-        self.fixture.store.state.make_tombstones(
-            state, [state.messages[1]], modseq=state.raise_modseq(), actor=self.fixture.actor
-        )
+        self.fixture.expunge(1)
         self.fixture.get_result(self.mailbox.refresh())
         self.assertEqual(run_search("o"), [1, 2])
         self.view.update(self.mailbox.version, ExpungePolicy.FORBIDDEN)
@@ -200,10 +196,7 @@ class SearchTests(unittest.SynchronousTestCase):
 
     def test_search_still_finds_an_expunged_message_until_the_client_is_told_of_the_expunge(self):
         self.open_inbox()
-        state = self.fixture.store.state.mailboxes[self.mailbox.row.id]
-        self.fixture.store.state.make_tombstones(
-            state, [state.messages[2]], modseq=state.raise_modseq(), actor=self.fixture.actor
-        )
+        self.fixture.expunge(2)
         self.fixture.get_result(self.mailbox.refresh())
         self.assertEqual(self.run_search(keys.FlagCriterion(FLAGGED)), [2])
         self.view.update(self.mailbox.version, ExpungePolicy.FORBIDDEN)

@@ -103,9 +103,7 @@ class SharedTests(unittest.SynchronousTestCase):
 
     def describe(self, subject: str, uid: int = 2) -> None:
         """Change a message's description without notifying any process."""
-        described = self.fixture.store.state.mailboxes[self.inbox].messages[uid].body.described
-        described.fields["subject"] = subject
-        object.__setattr__(described, "base_subject", subject)
+        self.fixture.set_subject(uid, subject)
 
     def test_search_result_of_one_process_is_reused_by_another_without_query(self) -> None:
         found = self.ask_questions(self.one)
@@ -140,10 +138,7 @@ class SharedTests(unittest.SynchronousTestCase):
 
     def test_cached_sort_result_omits_an_expunged_message_only_for_sessions_that_were_notified(self) -> None:
         self.ask_questions(self.one)
-        state = self.fixture.store.state.mailboxes[self.inbox]
-        self.fixture.store.state.make_tombstones(
-            state, [state.messages[1]], modseq=state.raise_modseq(), actor=self.fixture.actor
-        )
+        self.fixture.expunge(1)
         self.fixture.get_result(self.other.mailbox.refresh())
         self.other.view.update(self.other.mailbox.version, ExpungePolicy.ALLOWED)
         self.assertEqual(self.ask_questions(self.other), ([2], b"3 2", b"2 1", b"(2)(3)"))

@@ -190,10 +190,10 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         fixture = self.fixture
         fixture.mailboxes.holding.add("open")
         opening = start(fixture.mailbox_states.open(fixture.account, "INBOX", claim_recent=True))
-        listeners, fixture.store.state.listeners = fixture.store.state.listeners, {}
+        fixture.store.feed.is_muted = True
         fixture.deliver()
-        fixture.store.state.listeners = listeners
-        fixture.store.interrupt_feed()
+        fixture.store.feed.is_muted = False
+        fixture.store.feed.notify_lost()
         fixture.mailboxes.release()
         self.assertEqual(list(self.successResultOf(opening).version.uids), [1])
 
@@ -227,6 +227,8 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
 
     def test_six_concurrent_checks_for_mailbox_changes_need_only_two_database_queries(self):
         fixture = self.fixture
+        # Otherwise the change page would answer.
+        fixture.store.feed.is_current = False
         mailbox = fixture.open()
         fixture.mailboxes.calls.clear()
         fixture.mailboxes.holding.add("read_changes")
@@ -244,6 +246,8 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
 
     def test_cancelling_one_query_for_mailbox_changes_does_not_affect_concurrent_queries(self):
         fixture = self.fixture
+        # Otherwise the change page would answer.
+        fixture.store.feed.is_current = False
         mailbox = fixture.open()
         fixture.mailboxes.holding.add("read_changes")
         first, second = start(mailbox.refresh()), start(mailbox.refresh())
@@ -265,18 +269,18 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
     def test_open_mailbox_is_refreshed_after_an_interruption_of_the_change_feed(self):
         fixture = self.fixture
         mailbox = fixture.open()
-        listeners, fixture.store.state.listeners = fixture.store.state.listeners, {}
+        fixture.store.feed.is_muted = True
         fixture.deliver()
         self.assertEqual(list(mailbox.version.uids), [])
-        fixture.store.state.listeners = listeners
-        fixture.store.interrupt_feed()
+        fixture.store.feed.is_muted = False
+        fixture.store.feed.notify_lost()
         self.assertEqual(list(mailbox.version.uids), [1])
 
     def test_mailbox_cache_keeps_a_limited_number_of_mailboxes_that_no_session_has_open(self):
         fixture = MailFixture(self, idle_mailboxes_max=1)
         for name in ("INBOX", "Sent"):
             fixture.open(name).close()
-        self.assertEqual(fixture.store.state.listeners, {})
+        self.assertEqual(fixture.store.feed.listener_count, 0)
         fixture.mailboxes.calls.clear()
         fixture.open("Sent")
         fixture.open("INBOX")
@@ -292,14 +296,14 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
     def test_stopping_the_mailbox_cache_unsubscribes_from_change_notifications(self):
         self.fixture.open()
         self.fixture.get_result(self.fixture.mailbox_states.stop())
-        self.assertEqual(self.fixture.store.state.listeners, {})
+        self.assertEqual(self.fixture.store.feed.listener_count, 0)
 
     def test_session_sees_its_own_flag_change_without_another_query(self):
         fixture = self.fixture
         fixture.deliver(None, None)
         mailbox = fixture.open()
         # The feed's news comes later than the answer, as it does from PostgreSQL.
-        fixture.store.state.listeners.clear()
+        fixture.store.feed.is_muted = True
         fixture.mailboxes.calls.clear()
         fixture.get_result(
             MessageChanger(fixture.messages).store(mailbox, [FlagChange((1,), FlagChangeMode.ADD, SEEN, ("Work",))])
@@ -311,7 +315,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         fixture = self.fixture
         fixture.deliver(None, None)
         mailbox = fixture.open()
-        fixture.store.state.listeners.clear()
+        fixture.store.feed.is_muted = True
         fixture.deliver()
         fixture.mailboxes.calls.clear()
         fixture.get_result(

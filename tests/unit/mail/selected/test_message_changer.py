@@ -19,7 +19,7 @@ class ChangeTests(unittest.SynchronousTestCase):
         self.fixture.mailboxes.calls.clear()
 
     def disconnect_feed(self):
-        self.fixture.store.state.listeners.clear()
+        self.fixture.store.feed.is_muted = True
 
     def delete(self, *uids):
         return self.changer.store(self.mailbox, [FlagChange(uids, FlagChangeMode.ADD, DELETED, ())])
@@ -60,7 +60,7 @@ class ChangeTests(unittest.SynchronousTestCase):
     def test_message_is_visible_at_once_after_it_is_copied_into_the_selected_mailbox(self):
         self.disconnect_feed()
         copied = self.fixture.get_result(self.changer.copy(self.mailbox, [2], self.mailbox.row.id))
-        self.assertEqual((copied.target_uids, list(self.mailbox.version.uids)), ((4,), [1, 2, 3, 4]))
+        self.assertEqual((tuple(copied.target_uids), list(self.mailbox.version.uids)), ((4,), [1, 2, 3, 4]))
 
     def test_copy_to_another_mailbox_does_not_reload_the_selected_mailbox(self):
         self.fixture.get_result(self.changer.copy(self.mailbox, [2], self.fixture.id("Sent")))
@@ -71,7 +71,7 @@ class ChangeTests(unittest.SynchronousTestCase):
         moved = self.fixture.get_result(
             self.changer.move(self.mailbox, [1, 2], self.fixture.id("Sent"), self.fixture.actor)
         )
-        self.assertEqual((moved.source_uids, list(self.mailbox.version.uids)), ((1, 2), [3]))
+        self.assertEqual((tuple(moved.source_uids), list(self.mailbox.version.uids)), ((1, 2), [3]))
 
     def test_copy_fails_and_is_not_retried_if_the_commit_outcome_is_unknown(self):
         self.fixture.messages.failing["copy"] = CommitUnknown("lost")
@@ -100,4 +100,4 @@ class ChangeTests(unittest.SynchronousTestCase):
         moved = self.fixture.get_result(
             self.changer.move(self.mailbox, [1], self.fixture.id("Sent"), self.fixture.actor)
         )
-        self.assertEqual(moved.source_uids, (1,))
+        self.assertEqual(tuple(moved.source_uids), (1,))

@@ -5,13 +5,13 @@ from twisted.trial import unittest
 
 from sora import aio
 from sora.mail.storing.uploaded_blobs import BlobKeeper
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 from tests.memory_objects import MemoryObjects
 
 
 class BlobKeeperTests(unittest.SynchronousTestCase):
     def test_small_upload_is_kept_out_of_the_database_only_with_sealing_and_both_kinds_open(self) -> None:
-        store, objects = MemoryStore(Clock()), MemoryObjects(Clock())
+        store, objects = BlockingStore(Clock()), MemoryObjects(Clock())
         account = self.successResultOf(store.accounts.create("anna@example.org", None, ()))
         plain, sealing = (BlobKeeper(store.blobs, store.bodies, objects, is_sealing=on) for on in (False, True))
         for keeper, in_database in ((plain, b"text"), (sealing, None)):

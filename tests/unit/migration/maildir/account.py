@@ -18,8 +18,8 @@ from sora.mail.reading.body_reader import CachedBodyReader
 from sora.migration.bulk_run import BulkRun
 from sora.migration.maildir import export_account, export_mailbox, import_account, import_mailbox
 from sora.storage.interfaces.model import MailboxRow
+from tests.blocking_store import BlockingStore
 from tests.integration.admin.dovecot_maildir import MaildirBuilder
-from tests.memory.store import MemoryStore
 from tests.memory_objects import MemoryObjects
 
 ANN = "ann@example.org"
@@ -37,7 +37,7 @@ class AccountCase(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
         self.clock.advance(1_700_000_000)
-        self.store: Any = MemoryStore(self.clock)
+        self.store: Any = BlockingStore(self.clock)
         self.objects = MemoryObjects(self.clock)
         self.get_result(self.store.accounts.create(ANN, "x", DEFAULT_MAILBOXES))
         self.account = self.get_result(self.store.accounts.read_account(ANN))

@@ -1,4 +1,4 @@
-"""An admin API server over an in-memory store, and an HTTP client on a string transport."""
+"""An admin API server over a store, and an HTTP client on a string transport."""
 
 import json
 from types import SimpleNamespace
@@ -30,7 +30,7 @@ from sora.servers.http.connection_limits import HttpConnectionLimits
 from sora.servers.http.server import ApiFactory
 from sora.storage.interfaces.api_keys import ApiKeyAccess, NewApiKey
 from sora.storage.interfaces.schema import SchemaStatus
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 from tests.memory_objects import MemoryObjects
 from tests.uncached_reader import UncachedBodyReader
 
@@ -82,9 +82,13 @@ class ApiTestCase(unittest.SynchronousTestCase):
     """Base class of tests that call the admin API."""
 
     def setUp(self) -> None:
-        self.clock = Clock()
-        self.clock.advance(1_800_000_000)
-        self.store = MemoryStore(self.clock)
+        clock = Clock()
+        clock.advance(1_800_000_000)
+        self.serve_store(BlockingStore(clock))
+
+    def serve_store(self, store: BlockingStore) -> None:
+        """Make the API over a store."""
+        self.clock, self.store = store.clock, store
         self.commands: list[tuple[str, dict[str, str]]] = []
         self.worker_replies: dict[str, list[Any]] = {}
         self.services = self.make_services()

@@ -2,6 +2,8 @@
 
 from datetime import UTC, datetime, timedelta
 
+from twisted.internet.defer import succeed
+
 from sora.auth.new_password import PasswordHasher
 from sora.protocols.sasl.passwords import verify_password
 from sora.servers.admin_api.health import Component
@@ -184,6 +186,7 @@ class AccountsApiTests(ApiTestCase):
         self.assertEqual(self.call_ok("GET", "/accounts/x@example.org/exists"), nobody)
 
     def test_admin_api_reports_the_server_as_unhealthy_if_the_object_store_is_unreachable(self) -> None:
+        self.store.mark_as_checked()
         told = self.call_ok("GET", "/health/overview")
         self.assertEqual(
             (told["healthy"], told["overall_status"], told["healthy_count"]),
@@ -196,6 +199,7 @@ class AccountsApiTests(ApiTestCase):
         self.assertEqual((told["overall_status"], told["unreachable_count"]), ("unreachable", 1))
 
     def test_health_overview_reports_backups_as_degraded_if_the_last_one_is_old(self) -> None:
+        self.store.mark_as_checked()
         now = datetime.fromtimestamp(self.clock.seconds(), UTC)
         self.store.backups.record(BackupRecord(now - timedelta(days=3), "/backup", 1))
         told = {part["name"]: part["status"] for part in self.call_ok("GET", "/health/overview")["parts"]}
@@ -206,19 +210,22 @@ class AccountsApiTests(ApiTestCase):
         self.assertEqual({part["name"]: part["risk"] for part in parts if part["risk"]}, {"backups": "no-backup"})
 
     def test_health_overview_shows_why_a_host_has_no_certificate_yet(self) -> None:
+        self.store.mark_as_checked()
         self.store.certificates.replace_certificate(CertificateRow(name="mx.example.org", trouble="no route"))
         [part] = [part for part in self.call_ok("GET", "/health/overview")["parts"] if part["status"] != "healthy"]
         self.assertEqual((part["detail"], part["healthy"]), ("mx.example.org has none yet: no route", True))
 
     def test_health_overview_names_the_stuck_item_of_a_job(self) -> None:
+        self.store.mark_as_checked()
         self.store.stuck_items.delay("collect", ["pack/ab"], "403 AccessDenied", shown=60)
         [part] = [part for part in self.call_ok("GET", "/health/overview")["parts"] if part["name"] == "jobs"]
         self.assertEqual((part["status"], part["healthy"]), ("degraded", True))
         self.assertRegex(part["detail"], "^collect: 1 stuck, such as pack/ab since .*: 403 AccessDenied$")
 
     def test_health_overview_reports_asynchronous_replication_as_degraded(self) -> None:
+        self.store.mark_as_checked()
         primary = DatabaseHostState("db1", is_primary=True, standbys=(StandbyState("db2", False, 0, 0.0),))
-        self.store.replication.state = ReplicationState((primary,))
+        self.patch(self.store.replication, "read_state", lambda: succeed(ReplicationState((primary,))))
         [part] = [part for part in self.call_ok("GET", "/health/overview")["parts"] if part["status"] != "healthy"]
         self.assertEqual((part["name"], part["status"], part["healthy"]), ("replication", "degraded", True))
         self.assertIn("can lose acknowledged mail; primary db1; asynchronous standby db2", part["detail"])

@@ -24,6 +24,11 @@ EVERYTHING: dict[str, Any] = {
     "shares": [{"identifier": BEN, "mailbox": "inbox", "rights": "read"}],
     "received_shares": [{"owner": BEN, "mailbox": "Sent", "rights": "write"}],
 }
+USED_TABLES = """
+SELECT relname::text FROM pg_class
+ WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace AND pg_relation_size(oid) > 0
+   AND relname !~ '^(api_calls|audit_events|journal_|schema_)'
+"""
 
 
 class ProfileCase(ApiTestCase):
@@ -49,8 +54,9 @@ class ProfileCase(ApiTestCase):
         return detail
 
     def describe_everything(self) -> object:
-        emails = [row["email"] for row in self.call_ok("GET", "/accounts")["accounts"]]
-        return [(self.read(one), self.successResultOf(self.store.accounts.find_login_account(one))) for one in emails]
+        """Return the rows of all tables, except for the journal and the records of calls."""
+        selections = [f"SELECT '{name}', t::text FROM {name} AS t" for (name,) in self.store.sql(USED_TABLES)]  # noqa: S608
+        return sorted(self.store.sql(" UNION ALL ".join(selections)))
 
     def read_targets(self, email: str = SALES) -> list[str]:
         return list(self.read(email)["forward"]["targets"])

@@ -1,4 +1,4 @@
-"""A JMAP server and the user API over the same in-memory store."""
+"""A JMAP server and the user API over the same store."""
 
 import base64
 from collections.abc import Sequence

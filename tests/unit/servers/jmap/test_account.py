@@ -61,7 +61,9 @@ class SignInTests(JmapTestCase):
     """SignIn: the sessions that have a token."""
 
     def test_jmap_client_can_list_and_end_login_sessions(self) -> None:
-        first, second = self.sign_in(), self.sign_in(headers={"User-Agent": "phone"})
+        first = self.sign_in()
+        self.clock.advance(1)
+        second = self.sign_in(headers={"User-Agent": "phone"})
         found = self.method("SignIn/get")["list"]
         self.assertEqual([(one["client"], one["isCurrent"]) for one in found], [("phone", False), ("", False)])
         self.assertEqual(self.method("SignIn/set", destroy=[found[0]["id"]])["destroyed"], [found[0]["id"]])

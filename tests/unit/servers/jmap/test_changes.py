@@ -7,6 +7,7 @@ from typing import Any
 from sora.core.flags import DELETED, SEEN, FlagChangeMode
 from sora.core.ids import MailboxId
 from sora.storage.interfaces.model import Actor, FlagChange
+from tests.long import long_test
 from tests.unit.servers.jmap.jmap_case import JmapTestCase
 from tests.unit.servers.jmap.test_reading import RAW
 from tests.unit.servers.user_api.user_api_case import ANN
@@ -209,6 +210,7 @@ class RandomChanges(JmapTestCase):
 class FollowingTests(RandomChanges):
     """Mail programs and deliveries change the account while a client follows it."""
 
+    round_count = 8
     shown = {"Email": ["id", "keywords", "mailboxIds", "threadId"], "Thread": ["id", "emailIds"], "Mailbox": None}
     queries: tuple[dict[str, Any], ...] = (
         {},
@@ -222,7 +224,7 @@ class FollowingTests(RandomChanges):
 
     def test_incremental_jmap_sync_equals_a_full_sync(self) -> None:
         client = Follower(self, self.chance)
-        for round in range(40):
+        for round in range(self.round_count):
             for _ in range(self.chance.randint(1, 4)):
                 self.change()
             client.follow()
@@ -244,3 +246,13 @@ class HidingTests(FollowingTests):
     """The same with messages that are marked as deleted and may come back."""
 
     actions = [*FollowingTests.actions, "hide", "hide", "show", "expunge"]
+
+
+@long_test
+class LongFollowingTests(FollowingTests):
+    round_count = 40
+
+
+@long_test
+class LongHidingTests(HidingTests):
+    round_count = 40

@@ -24,7 +24,7 @@ class PartialFailureTests(JmapTestCase):
 
     def test_jmap_reports_a_partial_failure_if_only_one_of_two_mailboxes_can_be_created(self) -> None:
         self.mailbox("inbox")
-        self.fail_after(1, self.store.mailboxes, "create")
+        self.fail_after(1, type(self.store.mailboxes), "create")
         call = ["Mailbox/set", {"accountId": self.account_id, "create": {"a": {"name": "A"}, "b": {"name": "B"}}}, "c"]
         again = ["Mailbox/set", {"accountId": self.account_id, "create": {"b": {"name": "B"}}}, "d"]
         types = [found["type"] for _, found, _ in self.post(call, again)["methodResponses"]]

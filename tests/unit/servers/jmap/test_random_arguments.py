@@ -5,6 +5,7 @@ from typing import Any
 
 from sora.protocols.jmap.arguments import _find_arguments
 from sora.servers.jmap.table import METHODS
+from tests.long import long_test
 from tests.unit.servers.jmap.jmap_case import JmapTestCase
 from tests.unit.servers.jmap.test_reading import RAW
 
@@ -16,6 +17,8 @@ textBody htmlBody attachments bodyStructure blobId receivedAt sentAt messageId h
 
 class RandomArgumentTests(JmapTestCase):
     """Nearly valid arguments reach more code than random bytes do."""
+
+    call_count = 300
 
     def setUp(self) -> None:
         super().setUp()
@@ -77,7 +80,7 @@ class RandomArgumentTests(JmapTestCase):
         return self.value()
 
     def test_jmap_methods_with_random_arguments_cause_no_server_error(self) -> None:
-        for _ in range(1_500):
+        for _ in range(self.call_count):
             name = self.chance.choice([name for name in METHODS if name != "Core/echo"])
             arguments = _find_arguments(METHODS[name].command)
             known = [one for one in arguments if one != "accountId"]
@@ -89,3 +92,8 @@ class RandomArgumentTests(JmapTestCase):
             if answered == "error":
                 self.assertIn(found["type"], ERRORS.split(), f"{name} {given} {found}")
         self.assertEqual(self.flushLoggedErrors(), [])
+
+
+@long_test
+class LongRandomArgumentTests(RandomArgumentTests):
+    call_count = 1_500

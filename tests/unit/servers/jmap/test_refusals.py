@@ -9,6 +9,8 @@ from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
 from sora.core.quota import QuotaLimits
 from sora.servers.jmap.table import METHODS
 from sora.storage.interfaces.model import Actor, FlagChange
+from sora.storage.postgres.mail.mailboxes import PostgresMailboxes
+from sora.storage.postgres.mail.messages import PostgresMessages
 from tests.unit.servers.jmap.test_changing import ChangingTestCase
 from tests.unit.servers.jmap.test_reading import RAW
 from tests.unit.servers.jmap.test_sharing import SharedAccountTestCase
@@ -129,27 +131,27 @@ class EmailUpdateTests(RefusalTestCase):
     def test_jmap_email_update_is_rolled_back_if_one_of_two_moves_fails(self) -> None:
         id, junk = self.store_email(), self.mailbox("junk")
         self.set(update={id: {f"mailboxIds/{self.mailbox('archive')}": True}})
-        before, move, calls = self.show(id), self.store.messages.move, list[None]()
+        before, move, calls = self.show(id), PostgresMessages.move, list[None]()
 
         def refuse_second(*arguments: Any, **named: Any) -> Any:
             calls.append(None)
             return fail(OverQuota("full")) if len(calls) == 2 else move(*arguments, **named)
 
-        self.patch(self.store.messages, "move", refuse_second)
+        self.patch(PostgresMessages, "move", refuse_second)
         answer = self.set(update={id: {"keywords/$seen": True, "mailboxIds": {junk: True, self.mailbox("sent"): True}}})
         self.assertEqual((list(answer["notUpdated"]), self.show(id)), ([id], before))
         self.assertEqual(self.boxes()["INBOX"]["unreadEmails"] + self.boxes()["Archive"]["unreadEmails"], 2)
 
     def test_email_update_is_rolled_back_if_the_database_fails_halfway(self) -> None:
-        id, store_flags = self.store_email(), self.store.messages.store_flags
+        id, store_flags = self.store_email(), PostgresMessages.store_flags
         before = self.show(id)
 
         def store_flags_and_fail(*arguments: Any, **named: Any) -> Any:
             for name in ("store_flags", "copy", "move", "remove"):
-                self.patch(self.store.messages, name, lambda *_, **__: fail(DatabaseUnavailable("away")))
+                self.patch(PostgresMessages, name, lambda *_, **__: fail(DatabaseUnavailable("away")))
             return store_flags(*arguments, **named)
 
-        self.patch(self.store.messages, "store_flags", store_flags_and_fail)
+        self.patch(PostgresMessages, "store_flags", store_flags_and_fail)
         update = {id: {"keywords/$seen": True, "mailboxIds": {self.mailbox("archive"): True}}}
         self.assertEqual(self.error("Email/set", update=update)["type"], "serverUnavailable")
         self.assertEqual(self.show(id), before)
@@ -282,7 +284,7 @@ class WholeCallTests(RefusalTestCase):
 
     def test_jmap_mailbox_rename_is_rolled_back_if_the_database_fails_halfway(self) -> None:
         archive, before = self.mailbox("archive"), (self.boxes(), self.subscriptions())
-        self.patch(self.store.mailboxes, "subscribe", lambda *_: fail(DatabaseUnavailable("away")))
+        self.patch(PostgresMailboxes, "subscribe", lambda *_: fail(DatabaseUnavailable("away")))
         failed = self.error("Mailbox/set", update={archive: {"name": "Attic", "role": None}})
         self.assertEqual((failed["type"], (self.boxes(), self.subscriptions())), ("serverUnavailable", before))
 

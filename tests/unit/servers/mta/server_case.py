@@ -1,4 +1,4 @@
-"""The base class for tests of the servers that an MTA queries: an in-memory store and client connections."""
+"""The base class for tests of the servers that an MTA queries: a store and client connections."""
 
 from typing import Any
 
@@ -14,7 +14,7 @@ from sora.net.client_connection import ClientConnectionFactory
 from sora.net.connection_limits import ConnectionLimits
 from sora.net.timer_wheel import TimerWheel
 from sora.storage.interfaces.model import NewMailbox
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 
 ANN, ANNS_OTHER, REST = "ann@example.org", "info@example.net", "*@example.com"
 LOCAL = UNIXAddress(None)
@@ -28,7 +28,7 @@ class MtaServerCase(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.clock = Clock()
-        self.store = MemoryStore(self.clock)
+        self.store = BlockingStore(self.clock)
         self.account = self.successResultOf(
             self.store.accounts.create(ANN, self.hash, [NewMailbox("INBOX")], aliases=[ANNS_OTHER, REST])
         )

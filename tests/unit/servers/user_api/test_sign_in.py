@@ -131,7 +131,9 @@ class SignInTests(UserApiTestCase):
             self.refused(401, "GET", "/mailboxes")
 
     def test_logout_ends_only_the_current_session(self) -> None:
-        mine, other = self.token, self.sign_in(headers={"User-Agent": "phone\t1"})
+        mine = self.token
+        self.clock.advance(1)
+        other = self.sign_in(headers={"User-Agent": "phone\t1"})
         rows = self.call_ok("GET", "/auth/sessions", token=mine)["sessions"]
         self.assertEqual([(row["client"], row["current"]) for row in rows], [("phone 1", False), ("", True)])
         self.call_ok("POST", "/auth/logout")

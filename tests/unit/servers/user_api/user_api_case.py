@@ -1,4 +1,4 @@
-"""The user API over a store in memory, with two people, one of whom shares a mailbox with the other."""
+"""The user API over a store, with two people, one of whom shares a mailbox with the other."""
 
 from collections.abc import Sequence
 from typing import Any, Final
@@ -43,7 +43,7 @@ from sora.servers.user_api.factory import UserApi, UserApiFactory
 from sora.servers.user_api.table import OPERATIONS
 from sora.sieve.compile import EXTENSIONS
 from sora.storage.interfaces.model import NewMailbox
-from tests.memory.store import MemoryStore
+from tests.blocking_store import BlockingStore
 from tests.memory_objects import MemoryObjects
 from tests.uncached_reader import UncachedBodyReader
 from tests.unit.auth.test_login import COST, FakeHashing
@@ -77,7 +77,7 @@ class UserApiTestCase(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
         self.clock.advance(1_800_000_000)
-        self.store = MemoryStore(self.clock)
+        self.store = BlockingStore(self.clock)
         self.ids = {
             address: self.successResultOf(self.store.accounts.create(address, HASH, DEFAULT_MAILBOXES))
             for address in (ANN, BOB)

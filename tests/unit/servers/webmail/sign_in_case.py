@@ -1,4 +1,4 @@
-"""The sign-in of the webmail with the store in memory, and a page that calls it."""
+"""The sign-in of the webmail with the store, and a page that calls it."""
 
 from collections.abc import Sequence
 from functools import partial

@@ -197,9 +197,8 @@ class SecondFactorTests(SignInTestCase):
 
     def test_totp_secret_is_reencrypted_when_a_new_key_is_configured(self) -> None:
         self.enrol()
-        self.assertNotIn(
-            self.secret.encode().hex(), self.store.state.accounts[self.ids[ANN]].second_factors["totp"].data
-        )
+        [(data,)] = self.store.sql("SELECT data FROM second_factors WHERE id = 'totp'")
+        self.assertNotIn(self.secret.encode().hex(), data)
         self.page_sign_in.factors = make_factor_calls(self, ["a configured key"])
         self.assertEqual(self.prove(self.make_code()), 200)
         self.page_sign_in.factors = make_factor_calls(self)

@@ -63,8 +63,7 @@ class TextSearchTests(JmapTestCase):
         self.upload(LETTER)
         found, excluded = {"text": "mooring"}, {"operator": "NOT", "conditions": [{"text": "mooring"}]}
         before = [(filter, self.method("Email/query", filter=filter)["queryState"]) for filter in (found, excluded)]
-        [body] = self.store.state.bodies.values()
-        body.described.body_text += "mooring"
+        self.store.sql("UPDATE body_texts SET body_text = body_text || 'mooring'")
         self.services.searcher.forget(None)
         for filter, state in before:
             self.assertNotEqual(self.method("Email/query", filter=filter)["queryState"], state)

@@ -30,8 +30,7 @@ class SearchSnippetTests(JmapTestCase):
         filter = {"text": "mooring"}
         self.assertEqual(self.emails(filter=filter), [])
         added = encode_attachment_texts({2: "the mooring fee"})
-        [body] = self.store.state.bodies.values()
-        body.described.body_text += added.decode()
+        self.store.sql("UPDATE body_texts SET body_text = body_text || %s", (added.decode(),))
         self.services.searcher.forget(None)
         object.__setattr__(self.jmap, "texts", SimpleNamespace(read_search_text=lambda *_: succeed(added)))
         [snippet] = self.method("SearchSnippet/get", filter=filter, emailIds=self.emails(filter=filter))["list"]

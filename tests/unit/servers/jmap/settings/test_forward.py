@@ -36,8 +36,11 @@ class JmapForwardTests(JmapTestCase):
 
 
 class UserForwardTests(UserApiTestCase):
+    def find_bob(self) -> ForwardTarget:
+        return ForwardTarget(BOB, self.successResultOf(self.store.accounts.read_account(BOB)).permanent_id)
+
     def make_list(self) -> None:
-        forward = ForwardRow(targets=(ForwardTarget(BOB, self.ids[BOB]),), is_list=True)
+        forward = ForwardRow(targets=(self.find_bob(),), is_list=True)
         self.successResultOf(self.store.accounts.set_forward(self.ids[ANN], forward))
 
     def test_user_cannot_change_the_members_of_a_mailing_list_while_signed_in_with_an_app_password(self) -> None:
@@ -54,7 +57,7 @@ class UserForwardTests(UserApiTestCase):
         self.assertTrue(self.successResultOf(self.store.accounts.find_forward(self.ids[ANN])).is_list)
 
     def test_adding_a_forward_target_revokes_the_right_of_all_targets_to_send_as_the_user(self) -> None:
-        forward = ForwardRow(targets=(ForwardTarget(BOB, self.ids[BOB]),), members_may_send=True)
+        forward = ForwardRow(targets=(self.find_bob(),), members_may_send=True)
         self.successResultOf(self.store.accounts.set_forward(self.ids[ANN], forward))
         for targets, may_send in (([BOB], True), ([BOB, "eve@example.net"], False)):
             self.call_ok("PUT", "/forward", {"targets": targets})
