@@ -10,11 +10,12 @@ CONTAINED := $(BIN)/python -m tests.contained
 SEEDED := env CI=true
 RUNNER := $(SEEDED) PYTHONWARNINGS=error::DeprecationWarning:sora $(BIN)/python -m tests.run --temp-directory={logs}
 TESTS  := $(CONTAINED) $(RUNNER)
+CHOSEN := $(addprefix --for=,$(FOR)) $(ONLY)
 
 .PHONY: help venv build run test test-integration test-openapi check format docs wheel sdist image clean
 
 help:  ## list the targets
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 12
+	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
 
 # The environment is created again after the checkout was moved, or if PYTHON= names another Python.
 NAMED_PYTHON := $(if $(filter file,$(origin PYTHON)),,$(PYTHON))
@@ -58,16 +59,24 @@ run: $(VENV)/.ready-to-run src/sora/VERSION  ## try the server (STATE=DIR: its s
 cluster: venv  ## try a highly available cell on loopback: etcd, Patroni, SeaweedFS, two nodes, a proxy (PORT=N: the first of 20 ports)
 	@exec $(CONTAINED) $(BIN)/python -m tests.cluster $(if $(PORT),--port '$(PORT)')
 
-test: venv  ## run all tests, on all processors (ONLY='tests.unit.protocols.imap ...': some, one after the other)
-	@# Compile once for the many processes of the tests, even if PYTHONDONTWRITEBYTECODE is set.
+.PHONY: compiled test-quick test-long test-pauses
+# Compiles once for the many processes of the tests, even if PYTHONDONTWRITEBYTECODE is set.
+compiled: venv
 	@$(BIN)/python -m compileall -q src twisted tests
-	@exec $(TESTS) $(ONLY)
 
-.PHONY: test-pauses
-test-pauses: venv  ## run `make test` while its processes are paused at random (SEED=1, ONLY=)
-	@exec $(CONTAINED) $(BIN)/python -m tests.pauses $(or $(SEED),1) $(RUNNER) $(ONLY)
+test: compiled  ## run all tests but the long ones (FOR='src/sora/aio.py ...': those of these files; ONLY='tests.unit.mime ...')
+	@exec $(TESTS) $(CHOSEN)
 
-test-integration: venv  ## run the tests that need PostgreSQL, an object store, sockets and other programs
+test-quick: compiled  ## run the unit tests of the protocols, the formats and the use cases
+	@exec $(TESTS) --quick
+
+test-long: compiled  ## run the long tests (FOR=, ONLY=)
+	@exec $(TESTS) --long $(CHOSEN)
+
+test-pauses: compiled  ## run `make test` while its processes are paused at random (SEED=1, FOR=, ONLY=)
+	@exec $(CONTAINED) $(BIN)/python -m tests.pauses $(or $(SEED),1) $(RUNNER) $(CHOSEN)
+
+test-integration: compiled  ## run the tests that need an object store, sockets and other programs
 	@exec $(TESTS) $(or $(ONLY),tests.integration tests.contract)
 
 SCHEMATHESIS := $(VENV)/schemathesis
@@ -158,10 +167,6 @@ bench: venv  ## measure the server beside Dovecot and Cyrus, where installed (BE
 
 soak: venv  ## run the server at half load for MINUTES=30 and report the growth of memory and other resources
 	$(BIN)/python -m bench --soak $(or $(MINUTES),30) $(BENCH)
-
-.PHONY: test-long
-test-long: venv  ## run each test once that is too slow for `make test`, and `make test-docs`
-	@exec $(TESTS) --long $(ONLY)
 
 .PHONY: system
 system: venv  ## take random steps through the whole system, and compare it with a model (SEEDS='2 23', ARGS=--help)

@@ -5,7 +5,7 @@ that reaches its folder from outside. If there are none, they are the tests of t
 """
 
 import sys
-from collections.abc import Iterable
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
@@ -84,8 +84,10 @@ def name_module(file: str) -> str:
     return ".".join(path.relative_to(SOURCE).with_suffix("").parts)
 
 
-def main(files: Iterable[str]) -> int:
-    """Print the tests of all files, one on each line."""
+def find_related_tests(files: Sequence[str]) -> list[str]:
+    """Return the test modules of some source files. Ends the program if a file is unknown or has none."""
+    if not files:
+        return []
     finder, tests = RelatedTestFinder(), set()
     for file in files:
         try:
@@ -95,9 +97,8 @@ def main(files: Iterable[str]) -> int:
         if not found:
             sys.exit(f"no test is related to {file}")
         tests.update(found)
-    sys.stdout.writelines(f"{test}\n" for test in sorted(tests))
-    return 0
+    return sorted(tests)
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    sys.stdout.writelines(f"{test}\n" for test in find_related_tests(sys.argv[1:]))

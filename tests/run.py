@@ -25,9 +25,12 @@ from twisted.trial._dist.disttrial import DistTrialRunner
 from twisted.trial.runner import ErrorHolder, TestLoader, TestSuite
 
 from tests.long import is_long_test
+from tests.related import find_related_tests
 
 SLOW_PACKAGES: Final = ("tests.faults", "tests.integration", "tests.contract", "tests.dialogs", "tests.property")
 """Packages that start first, so that all processors are busy until the end."""
+QUICK_PACKAGES: Final = ("tests.unit",)
+"""Packages that end within a minute on two processors."""
 EXTRA_WORKERS: Final = 3
 """Workers beyond the number of processors, because tests also wait for servers, disks and timeouts."""
 PROCESSORS: Final = len(os.sched_getaffinity(0))
@@ -115,10 +118,13 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--temp-directory", required=True, help="the folder for trial's files")
     parser.add_argument("--jobs", type=int, default=PROCESSORS + EXTRA_WORKERS, help="workers (default: %(default)s)")
     parser.add_argument("--long", action="store_true", help="run the long tests instead of the others")
-    parser.add_argument("names", nargs="*", default=["tests"], help="packages, modules, classes or tests (all)")
+    parser.add_argument("--quick", action="store_true", help="run the quick packages")
+    parser.add_argument("--for", action="append", default=[], dest="files", help="run the tests of a source file")
+    parser.add_argument("names", nargs="*", help="packages, modules, classes or tests (all)")
     options = parser.parse_args(arguments)
+    names = [*options.names, *find_related_tests(options.files), *(QUICK_PACKAGES if options.quick else ())]
     loader = TestLoader()
-    named = list(_iterateTests(TestSuite([loader.loadByName(name, recurse=True) for name in options.names])))
+    named = list(_iterateTests(TestSuite([loader.loadByName(name, recurse=True) for name in names or ["tests"]])))
     # A module that cannot be imported is an `ErrorHolder`, which fails in each kind of run.
     tests = [test for test in named if isinstance(test, ErrorHolder) or is_long_test(test) == options.long]
     if len(tests) < len(named):
