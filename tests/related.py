@@ -12,29 +12,33 @@ from typing import Final
 import grimp
 
 SOURCE: Final = Path(__file__).resolve().parents[1] / "src"
+_LISTS_OF_NAMES: Final = ("tests.published", "tests.system.test_doors")
 SUITES: Final = {
-    "sora.admin.backup": "tests.integration.recovery",
-    "sora.admin.move": "tests.integration.cells",
-    "sora.admin_page": "tests.integration.webmail.test_dashboard",
-    "sora.app.cells": "tests.integration.cells",
-    "sora.app.processes": "tests.integration.processes",
-    "sora.directory": "tests.integration.servers.test_user_directory",
-    "sora.embedded": "tests.integration.embedded",
-    "sora.mail.selected": "tests.dialogs",
-    "sora.migration": "tests.unit.admin.migration",
-    "sora.net": "tests.integration.net",
-    "sora.recovery": "tests.integration.recovery",
-    "sora.servers.imap": "tests.dialogs",
-    "sora.servers.jmap": "tests.unit.servers.jmap",
-    "sora.servers.lmtp": "tests.dialogs.test_lmtp_dialogs",
-    "sora.servers.proxy": "tests.integration.proxy",
-    "sora.servers.use_cases": "tests.unit.servers",
-    "sora.storage.interfaces": "tests.contract",
-    "sora.storage.postgres": "tests.contract",
-    "sora.storage.postgres.cells": "tests.integration.cells",
-    "sora.storage.postgres.moves": "tests.integration.cells",
-    "sora.storage.s3": "tests.integration.s3",
-    "sora.webmail": "tests.integration.webmail",
+    "sora.admin.backup": ("tests.integration.recovery",),
+    "sora.admin.commands": (*_LISTS_OF_NAMES, "tests.unit.admin.test_cli", "tests.budget.test_command_imports"),
+    "sora.admin.move": ("tests.integration.cells",),
+    "sora.admin_page": ("tests.integration.webmail.test_dashboard",),
+    "sora.app.cells": ("tests.integration.cells",),
+    "sora.app.processes": ("tests.integration.processes",),
+    "sora.directory": ("tests.integration.servers.test_user_directory",),
+    "sora.embedded": ("tests.integration.embedded",),
+    "sora.mail.selected": ("tests.dialogs",),
+    "sora.migration": ("tests.unit.admin.migration",),
+    "sora.net": ("tests.integration.net",),
+    "sora.recovery": ("tests.integration.recovery",),
+    "sora.servers.admin_api": _LISTS_OF_NAMES,
+    "sora.servers.imap": ("tests.dialogs",),
+    "sora.servers.jmap": ("tests.unit.servers.jmap",),
+    "sora.servers.lmtp": ("tests.dialogs.test_lmtp_dialogs",),
+    "sora.servers.proxy": ("tests.integration.proxy",),
+    "sora.servers.use_cases": ("tests.unit.servers",),
+    "sora.servers.user_api": _LISTS_OF_NAMES,
+    "sora.storage.interfaces": ("tests.contract",),
+    "sora.storage.postgres": ("tests.contract",),
+    "sora.storage.postgres.cells": ("tests.integration.cells",),
+    "sora.storage.postgres.moves": ("tests.integration.cells",),
+    "sora.storage.s3": ("tests.integration.s3",),
+    "sora.webmail": ("tests.integration.webmail",),
 }
 """The tests that reach a part of the source through a protocol, a program or the whole store, without importing it."""
 
@@ -57,7 +61,7 @@ class RelatedTestFinder:
     def _find_own_tests(self, module: str) -> set[str]:
         folder, _, stem = module.rpartition(".")
         mirror = f"tests.unit{folder.removeprefix('sora')}"
-        nearest_part = max((part for part in SUITES if _is_within(module, part)), default=None)
+        nearest_part = max((part for part in SUITES if _is_within(module, part)), default="")
         importers = self._list_importers(module)
         return {
             test
@@ -65,7 +69,7 @@ class RelatedTestFinder:
             if test in importers
             or test.endswith(f".test_{stem}")
             or test.rpartition(".")[0] == mirror
-            or (nearest_part and _is_within(test, SUITES[nearest_part]))
+            or any(_is_within(test, suite) for suite in SUITES.get(nearest_part, ()))
         }
 
     def _list_importers(self, module: str) -> set[str]:
@@ -80,7 +84,7 @@ def name_module(file: str) -> str:
     """Return the dotted name of a file of the source. Raises `ValueError` for any other path."""
     path = Path(file).resolve()
     if not path.is_file() or not path.is_relative_to(SOURCE):
-        raise ValueError(f"{file} is no file in {SOURCE}")
+        raise ValueError(f"{file} is no source file. FOR= takes paths such as src/sora/aio.py, and ONLY= takes tests.")
     return ".".join(path.relative_to(SOURCE).with_suffix("").parts)
 
 

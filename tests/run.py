@@ -91,6 +91,14 @@ class ModuleRunner(DistTrialRunner):
         reactor.callLater(WORKER_END_TIMEOUT, _kill_workers)
 
 
+def load_tests(name: str) -> list[Any]:
+    """Return the tests with a name or a path. Ends the program if nothing has that name."""
+    tests = list(_iterateTests(TestLoader().loadByName(name, recurse=True)))
+    if tests and isinstance(tests[0], ErrorHolder) and f"{name} does not exist" in str(tests[0].error[1]):
+        sys.exit(f"no test, module or package is called {name}")
+    return tests
+
+
 def group_tests(tests: list[Any]) -> list[tuple[str, list[Any]]]:
     """Return the names and tests of the groups that workers take, in the order in which they start."""
     is_split = len({type(test).__module__ for test in tests}) < PROCESSORS
@@ -123,8 +131,7 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("names", nargs="*", help="packages, modules, classes or tests (all)")
     options = parser.parse_args(arguments)
     names = [*options.names, *find_related_tests(options.files), *(QUICK_PACKAGES if options.quick else ())]
-    loader = TestLoader()
-    named = list(_iterateTests(TestSuite([loader.loadByName(name, recurse=True) for name in names or ["tests"]])))
+    named = [test for name in names or ["tests"] for test in load_tests(name)]
     # A module that cannot be imported is an `ErrorHolder`, which fails in each kind of run.
     tests = [test for test in named if isinstance(test, ErrorHolder) or is_long_test(test) == options.long]
     if len(tests) < len(named):

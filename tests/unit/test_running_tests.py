@@ -38,7 +38,7 @@ class RelatedTests(unittest.SynchronousTestCase):
 
     def test_each_listed_part_and_suite_exists(self) -> None:
         places = [SOURCE / part.replace(".", "/") for part in SUITES]
-        places += [SOURCE.parent / suite.replace(".", "/") for suite in SUITES.values()]
+        places += [SOURCE.parent / suite.replace(".", "/") for suites in SUITES.values() for suite in suites]
         self.assertEqual([place for place in places if not (place.is_dir() or place.with_suffix(".py").is_file())], [])
 
 
