@@ -10,9 +10,9 @@ from typing import Final
 _BEGIN: Final = re.compile(r"^begin:(vcalendar|vcard)\r?$", re.I | re.M | re.A)
 _ENDS: Final = {kind: re.compile(rf"\nend:{kind}", re.I | re.A) for kind in ("vcalendar", "vcard")}
 _FOLD: Final = re.compile(r"\r?\n[ \t]")
-_ENCODED_LINE: Final = re.compile(r"^[^:\n]{0,200}quoted-printable[^:\n]{0,200}:(?:[^\n]*=\r?\n)++", re.I | re.M)
+_ENCODED_LINE: Final = re.compile(r"^[^:\n]{0,200}quoted-printable[^:\n]{0,200}:(?>[^\n]*=\r?\n)++", re.I | re.M)
 """The lines of a value of vCard 2.1 that end with a soft line break."""
-_PROPERTY: Final = re.compile(r'(?:[\w-]++\.)?([\w-]++)((?:[^":]++|"[^"]*+")*+):(.*)', re.S)
+_PROPERTY: Final = re.compile(r'(?:[\w-]++\.)?([\w-]++)((?>[^":]++|"[^"]*+")*+):(.*)', re.S)
 _SHOWN_PARAMETER: Final = re.compile(r';(?:cn|email|label)=(?:"([^"]*+)"|([^;]*+))', re.I)
 _PARAMETER_BREAK: Final = re.compile(r"[\\^]n")
 """A line break in a parameter, as RFC 6350 6.3.1 and RFC 6868 write it."""

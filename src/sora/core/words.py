@@ -23,13 +23,13 @@ r"""The vowel signs of these scripts are marks, which `\w` does not match."""
 _BEFORE_ATTACHMENT: Final = "\x0e\x0f"
 """The marks of `storage.attachment_texts`. As words, they keep a phrase from continuing in the next file."""
 WORD: Final = re.compile(
-    rf"[cg]\+\+|[cf]#|(?:[^\W_{_SINGLE}]++|[{_INDIC}]++)++(?:@|\.(?=[a-z]))?|[{_SINGLE}{_BEFORE_ATTACHMENT}]"
+    rf"[cg]\+\+|[cf]#|(?>[^\W_{_SINGLE}]++|[{_INDIC}]++)++(?:@|\.(?=[a-z]))?|[{_SINGLE}{_BEFORE_ATTACHMENT}]"
 )
 _ASCII_WORD: Final = re.compile(rf"[cg]\+\+|[cf]#|[a-z0-9]++(?:@|\.(?=[a-z]))?|[{_BEFORE_ATTACHMENT}]")
 """Finds the same in ASCII, in half the time."""
 SINGLE_WORD: Final = re.compile(f"[{_SINGLE}]")
 GROUPED_NUMBER: Final = re.compile(
-    r"\b(?:\d\d(?:\.\d\d){4}\b|(?:\d++|[a-z]{2}\d\d(?: [a-z]{4})?)(?:[ ()/-]{1,3}[a-z]?\d[a-z\d]*+)++)", re.ASCII
+    r"\b(?:\d\d(?:\.\d\d){4}\b|(?:\d++|[a-z]{2}\d\d(?: [a-z]{4})?)(?>[ ()/-]{1,3}[a-z]?\d[a-z\d]*+)++)", re.ASCII
 )
 """Matches a phone number, an IBAN or a similar number in groups. Dots count only in the French form of five pairs."""
 _NUMBER_SEPARATORS: Final = str.maketrans("", "", " ()/-.")

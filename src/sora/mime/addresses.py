@@ -13,7 +13,7 @@ Address = tuple[bytes | None, bytes | None, bytes | None, bytes | None]
 """Name, route, mailbox, host. A group is (None, None, name, None) … (None, None, None, None)."""
 
 _TOKEN: Final = re.compile(
-    rb'(?P<space>\s++)|"(?P<quoted>(?:[^"\\]++|\\.)*+)(?:"|\\?\Z)|(?P<comment>\()|(?P<word>%b)'
+    rb'(?P<space>\s++)|"(?P<quoted>(?>[^"\\]++|\\.)*+)(?:"|\\?\Z)|(?P<comment>\()|(?P<word>%b)'
     rb'|(?P<special>[,;:<>@.])|(?P<atom>\[[^\]]*+\]?|[^\s"(),;:<>@.\[]++)|(?P<other>.)' % decode.WORD,
     re.S,
 )

@@ -16,7 +16,7 @@ from sora.mime.wrapped import is_wrapped_message, unwrap_message
 _FILE_IN_STRUCTURE: Final = re.compile(rb'"(?:application|message|attachment|(?:file)?name[*0-9]*)"', re.I)
 _PICTURE: Final = re.compile(rb"\x89PNG|\xff\xd8\xff|GIF8")
 _BINARY: Final = re.compile(r"[\x01-\x08\x0e-\x19]")
-_HEADER: Final = re.compile(rb"(?:From .*\n)?(?:[!-9;-~]+:.*\n(?:[ \t].*\n)*+){2}")
+_HEADER: Final = re.compile(rb"(?:From .*\n)?(?:[!-9;-~]+:.*\n(?>[ \t].*\n)*+){2}")
 _MAIL_FIELD: Final = re.compile(rb"^(?:from|received|mime-version):", re.I | re.M)
 _HTML: Final = re.compile(r"\ufeff?\s*+(?:<\?xml[^>]*+>\s*+)?<(?:!doctype html|html)\b", re.I)
 _SNIFFED: Final = 4_096

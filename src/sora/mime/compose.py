@@ -39,7 +39,7 @@ _DOMAIN_LITERAL: Final = re.compile(r"\[[!-Z^-~]*\]")
 _NO_LOCAL_PART: Final = re.compile(r'["<>@,;]|\A\s|\s\Z')
 """Signs that a text is a typing error or several addresses, although quotes could make it a local part."""
 _LONG_LINE: Final = re.compile(rb"^[^\n]{%d}[^\r\n]" % LINE_MAX, re.MULTILINE)
-_QUOTED_STRING: Final = re.compile(r'"(?:[^"\\]|\\.)++"')
+_QUOTED_STRING: Final = re.compile(r'"(?>[^"\\]|\\.)++"')
 _BRACKETED_PIECE: Final = re.compile(r"(?:\\.|.){1,150}", re.DOTALL)
 """A part of a long message id that fits into a line, and does not end within a quoted pair."""
 _TOKEN: Final = re.compile(r"[A-Za-z0-9!#$&+.^_`|~-]+")

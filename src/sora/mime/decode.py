@@ -165,7 +165,7 @@ _WORD: Final = re.compile(
     rb"=\?([^?*\s]{1,64})(?:\*[^?\s]{0,64})?\?([bBqQ])\?(?:(%b)\?=|((?>(?:[^\s=]++|=(?!\?))*)))" % _WORD_TEXT
 )
 """An encoded word; without `?=` it ends at a space."""
-_FOLD: Final = rb"(?:\n[ \t])?+"
+_FOLD: Final = rb"(?>\n[ \t])?+"
 _FOLDED_WORD: Final = re.compile(
     rb"=F\?[^?]{1,130}\?F[bBqQ]F\?(?>(?:[^?=]++|\?(?!F=)|=(?!F\?(?!F=)))*)\?F=".replace(b"F", _FOLD)
 )

@@ -9,10 +9,10 @@ import attrs
 from sora.mime import decode, references
 from sora.mime.dates import parse_date
 
-_VALUE: Final = re.compile(rb' ?(?:"((?:[^"\\]++|\\.)*+)"|(\()|(\))|(NIL)|\{(\d++)\}\r\n|(\d++))', re.S)
+_VALUE: Final = re.compile(rb' ?(?:"((?>[^"\\]++|\\.)*+)"|(\()|(\))|(NIL)|\{(\d++)\}\r\n|(\d++))', re.S)
 _QUOTED, _OPENS, _CLOSES, _NIL, _LITERAL, _NUMBER = range(1, 7)
 _ESCAPED: Final = re.compile(rb"\\(.)", re.S)
-_PLAIN_TEXT: Final = rb'(?:"(?:[^"\\]++|\\.)*+"|NIL)'
+_PLAIN_TEXT: Final = rb'(?:"(?>[^"\\]++|\\.)*+"|NIL)'
 _PLAIN_AUTHOR: Final = re.compile(rb'\(%b %b \(\(%b NIL "([^"\\]++)" "([^"\\]++)"\)' % ((_PLAIN_TEXT,) * 3))
 """The date, the subject and the first address in From, if none of them is a literal."""
 

@@ -17,8 +17,8 @@ Field = tuple[bytes, bytes]
 A folded value has a line feed before the white space of each fold, which `unfold_value` and `remove_folds` process.
 """
 
-_FIELD: Final = re.compile(rb"[^\n]++(?:\n[ \t][^\n]*+)*+")
-_ANY: Final = re.compile(rb"([^\s:]++)[ \t]*+:([^\n]*+(?:\n[ \t][^\n]*+)*+)(?:\n|\Z)|([^\n]++(?:\n[ \t][^\n]*+)*+)")
+_FIELD: Final = re.compile(rb"[^\n]++(?>\n[ \t][^\n]*+)*+")
+_ANY: Final = re.compile(rb"([^\s:]++)[ \t]*+:([^\n]*+(?>\n[ \t][^\n]*+)*+)(?:\n|\Z)|([^\n]++(?>\n[ \t][^\n]*+)*+)")
 """A field's name and value, or a line that is not a field."""
 _NAME: Final = re.compile(rb"[^\s:]+")
 _FOLD: Final = re.compile(rb"\n[ \t]")
@@ -91,7 +91,7 @@ def _make_field_pattern(names: tuple[bytes, ...]) -> "re.Pattern[bytes] | None":
     if not all(map(_NAME.fullmatch, names)):
         return None
     either = b"|".join(map(re.escape, names))
-    return re.compile(rb"\n((?:%b)[ \t]*+:[^\n]*+(?:\n[ \t][^\n]*+)*+)" % either, re.IGNORECASE)
+    return re.compile(rb"\n((?:%b)[ \t]*+:[^\n]*+(?>\n[ \t][^\n]*+)*+)" % either, re.IGNORECASE)
 
 
 def is_complete(block: bytes, found: int) -> bool:

@@ -23,19 +23,19 @@ _FIELD_NAMES: Final = ("from", "sender", "resent-from", "resent-sender")
 _HEADER_END: Final = re.compile(rb"\n\r?\n")
 _MALFORMED_LINE: Final = re.compile(rb"\n(?![!-9;-~]++[ \t]*+:|[ \t]|\r\n\Z|\Z)")
 _ORIGINATOR_FIELD: Final = re.compile(
-    rb"\n((?:resent-)?(?:from|sender))[ \t]*+:([^\n]*+(?:\n[ \t][^\n]*+)*+)", re.IGNORECASE
+    rb"\n((?:resent-)?(?:from|sender))[ \t]*+:([^\n]*+(?>\n[ \t][^\n]*+)*+)", re.IGNORECASE
 )
 _FOLD: Final = re.compile(rb"\r?\n(?=[ \t]|\Z)|\r\Z")
 _CONTROL: Final = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
 
 # What is read: a list of mailboxes (RFC 5322 3.4), without routes, groups and domain literals.
 _ATOM: Final = rb'[^\s()<>\[\]:;@\\,."]++'
-_DOT_ATOM: Final = rb"%b(?:\.%b)*+" % (_ATOM, _ATOM)
+_DOT_ATOM: Final = rb"%b(?>\.%b)*+" % (_ATOM, _ATOM)
 _ADDRESS: Final = rb'(?:%b|"%b")@%b' % (_DOT_ATOM, _DOT_ATOM, _DOT_ATOM)
-_COMMENT: Final = rb"\((?:[^()\\]|\\.|\((?:[^()\\]|\\.|\((?:[^()\\]|\\.)*+\))*+\))*+\)"
+_COMMENT: Final = rb"\((?>[^()\\]|\\.|\((?>[^()\\]|\\.|\((?>[^()\\]|\\.)*+\))*+\))*+\)"
 """A comment with up to two levels of comments in it."""
-_COMMENTS: Final = rb"(?:\s|%b)*+" % _COMMENT
-_PHRASE: Final = rb'(?:[^()<>:;@\\"]|"(?:[^"\\]|\\.)*+"|%b)*+' % _COMMENT
+_COMMENTS: Final = rb"(?>\s|%b)*+" % _COMMENT
+_PHRASE: Final = rb'(?>[^()<>:;@\\"]|"(?>[^"\\]|\\.)*+"|%b)*+' % _COMMENT
 """A name. Some programs do not quote its commas."""
 _MAILBOX: Final = re.compile(
     rb"(?:(?:\s*+(?P<repeated>%b)\s*+|(?P<phrase>%b))<\s*+(?P<bracketed>%b)\s*+>|(?P<before>%b)(?P<bare>%b))"
@@ -50,11 +50,11 @@ _ADDRESS_MAX: Final = 320
 _GAP: Final = rb"(?:\r?\n)?[ \t]++"
 _ENCODED_WORD: Final = (
     rb"(?i:=\?(?:utf-8|us-ascii|iso-8859-[0-9]{1,2}|windows-125[0-8])\?"
-    rb"(?:b\?(?:[a-z0-9+/]{4})*+(?:[a-z0-9+/]{2}==|[a-z0-9+/]{3}=)?|q\?(?:[a-z0-9!*+/_-]|=[0-9a-f]{2})*+)\?=)"
+    rb"(?:b\?(?>[a-z0-9+/]{4})*+(?:[a-z0-9+/]{2}==|[a-z0-9+/]{3}=)?|q\?(?>[a-z0-9!*+/_-]|=[0-9a-f]{2})*+)\?=)"
 )
 _NAME_WORD: Final = re.compile(rb"(%b)(?:\s++(?==\?))?" % _ENCODED_WORD)
 """An encoded word, with the space before the next one, which is no part of the text (RFC 2047 6.2)."""
-_PLAIN_NAME: Final = rb'(?:(?:%b|(?!\S*=\?)%b)%b)*+|"(?:(?!=\?)[^"\\\r\n])*+"%b' % (_ENCODED_WORD, _ATOM, _GAP, _GAP)
+_PLAIN_NAME: Final = rb'(?>(?:%b|(?!\S*=\?)%b)%b)*+|"(?>(?!=\?)[^"\\\r\n])*+"%b' % (_ENCODED_WORD, _ATOM, _GAP, _GAP)
 _PLAIN_FIELD: Final = re.compile(
     rb"(?:%b)?(?:%b@%b|(?:%b)<%b@%b>)[ \t]*+" % (_GAP, _DOT_ATOM, _DOT_ATOM, _PLAIN_NAME, _DOT_ATOM, _DOT_ATOM)
 )

@@ -25,7 +25,7 @@ _PARAMETER: Final = re.compile(
     # to scan all following spaces from each of them would take quadratic time.
     rb'(?:;|\s(?=%b))\s*+([^\s=;"]++(?>(?:\n[ \t][^\s=;"]++)*))\s*+=\s*+' % _KNOWN
     # Quoted; quoted with unescaped quotes in it; quoted without an end.
-    + rb'(?:"(?:((?:[^"\\]++|\\.)*+)"%b|([^;]{0,%d})"%b|((?:[^"\\]++|\\.)*+))' % (_END, _UNESCAPED_MAX, _END)
+    + rb'(?:"(?:((?>[^"\\]++|\\.)*+)"%b|([^;]{0,%d})"%b|((?>[^"\\]++|\\.)*+))' % (_END, _UNESCAPED_MAX, _END)
     # Not quoted, perhaps with spaces and special characters: up to the next semicolon,
     + rb"|((?>(?:%b|[^\s;]++|\s++(?!;|%b|\Z)" % (decode.WORD, _KNOWN)
     # or up to the one after that if a file name ends there.

@@ -15,7 +15,7 @@ REFERENCES_MAX: Final = 1_000
 """Maximum message ids of one field that are kept."""
 
 _ID: Final = re.compile(rb'<((?>(?:"(?>(?:[^"\\<>]++|\\[^<>])*)"|[^<>"]++)+))>')
-_QUOTED: Final = re.compile(rb'"((?:[^"\\]++|\\.)*+)("?)', re.S)
+_QUOTED: Final = re.compile(rb'"((?>[^"\\]++|\\.)*+)("?)', re.S)
 """The pattern also matches a quoted string without an end. Otherwise the search for the end would restart at each
 quote."""
 _ESCAPED: Final = re.compile(rb"\\(.)", re.S)

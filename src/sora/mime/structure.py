@@ -15,7 +15,7 @@ from sora.mime.parameters import Parameters, join_continuations
 from sora.mime.parse import MimePart, ParsedMessage
 
 _LINE: Final = 76
-_ENCODING: Final = re.compile(rb"(?im)^(content-transfer-encoding)[ \t]*+:[^\n]*+(?:\n[ \t][^\n]*+)*+")
+_ENCODING: Final = re.compile(rb"(?im)^(content-transfer-encoding)[ \t]*+:[^\n]*+(?>\n[ \t][^\n]*+)*+")
 _FIELD: Final = b"Content-Transfer-Encoding: base64"
 
 

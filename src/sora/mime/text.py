@@ -24,7 +24,7 @@ _INLINE: Final = (
 _INLINE_TAG: Final = re.compile(rf"<{_INLINE}(?:\s[^<>]*+)?>")
 _TAG: Final = re.compile(r"<[/!?a-zA-Z][^<>]*+>")
 _QUOTING_TAG: Final = re.compile(
-    rf"""<(?:({_INLINE})(?=[\s>])|[/!?a-zA-Z])(?:[^<>=]++|=\s*+(?>(?:"[^"]*+"|'[^']*+')?))*+(>)?"""
+    rf"""<(?:({_INLINE})(?=[\s>])|[/!?a-zA-Z])(?>[^<>=]++|=\s*+(?>(?:"[^"]*+"|'[^']*+')?))*+(>)?"""
 )
 """A tag whose quoted values may contain angle brackets. The pattern also matches a tag without an end: a search that
 restarts at each following angle bracket would take quadratic time."""

@@ -34,12 +34,12 @@ _GLOBAL_SUBTYPES: Final = {
     b"disposition-notification": b"global-disposition-notification",
 }
 """Parts of reports that must be ASCII, with their UTF-8 forms, which may be encoded (RFC 6533 4 and 5)."""
-_PIECE: Final = re.compile(rb"[^\n]++(?:\n[ \t][^\n]*+)*+\n?+|\n")
+_PIECE: Final = re.compile(rb"[^\n]++(?>\n[ \t][^\n]*+)*+\n?+|\n")
 _BEYOND_ASCII: Final = re.compile(rb"[\x80-\xff]")
-_QUOTED: Final = rb'"(?:[^"\\]|\\.)*+"?+'
+_QUOTED: Final = rb'"(?>[^"\\]|\\.)*+"?+'
 _ADDRESS: Final = re.compile(
     rb'(?P<phrase>(?:%b|[^\s"()<>,;:@]++)(?>(?:\s*+(?:%b|[^\s"()<>,;:@]++))*))(?P<space>\s*+)(?=(?P<at>@?))'
-    rb"|<(?P<bracketed>[^>]*+)|@(?P<domain>[^\s,;>()]*+)|\((?P<comment>(?:[^()\\]|\\.)*+)" % (_QUOTED, _QUOTED),
+    rb"|<(?P<bracketed>[^>]*+)|@(?P<domain>[^\s,;>()]*+)|\((?P<comment>(?>[^()\\]|\\.)*+)" % (_QUOTED, _QUOTED),
     re.S,
 )
 _UNQUOTED: Final = re.compile(rb'"|\\(.)', re.S)

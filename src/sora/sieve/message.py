@@ -91,7 +91,7 @@ ADDRESS_PART_READERS: Final[dict[str, Callable[[str], str | None]]] = {
 """Functions that extract a part of an address; None if the address does not have this part."""
 
 
-_FIELD_LINES: Final = re.compile(rb"[^\n]*+(?:\n[ \t][^\n]*+)*+(?:\n|\Z)")
+_FIELD_LINES: Final = re.compile(rb"[^\n]*+(?>\n[ \t][^\n]*+)*+(?:\n|\Z)")
 _HEADER_END: Final = re.compile(rb"\n\r?\n")
 _UNINDEXED_FIELDS_MAX: Final = 64
 """Up to this number of fields, a search through all is faster than an index."""

@@ -92,7 +92,7 @@ def _decode_marked(octets: bytes, name: str) -> str:
 _TOKEN: Final = re.compile(
     r"""(?>(?:[ \t\n]++|\#[^\n]*+|/\*(?s:.*?)\*/)*)
     (?:(?P<mark>[\[\](){},;])
-    |"(?P<string>(?:[^"\\]++|\\.)*+)"
+    |"(?P<string>(?>[^"\\]++|\\.)*+)"
     |(?P<multiline>text:[ \t]*+(?:\#[^\n]*+)?\n(?P<lines>(?>(?:(?!\.(?:\n|\Z))[^\n]*+\n)*))\.(?:\n|\Z))
     |(?P<unclosed>text:[ \t]*+(?:\#[^\n]*+)?\n)
     |(?P<number>[0-9]++[KMG]?(?![A-Z0-9_]))

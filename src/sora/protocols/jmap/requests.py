@@ -13,7 +13,7 @@ from sora.protocols.jmap.errors import RequestError
 from sora.protocols.jmap.limits import JmapLimits
 from sora.protocols.jmap.object_ids import is_id
 
-_BRACKET_OR_STRING: Final = re.compile(r'"(?:[^"\\]++|\\.)*+"?+|([\[{])|[\]}]', re.S)
+_BRACKET_OR_STRING: Final = re.compile(r'"(?>[^"\\]++|\\.)*+"?+|([\[{])|[\]}]', re.S)
 """It also matches a string without an end. Otherwise the search for the end would start again at each quote."""
 _CALL_LENGTH: Final = 3
 _CAPABILITIES_MAX: Final = 1_000

@@ -22,14 +22,14 @@ from sora.core.text import fold_for_reader
 from sora.core.word_patterns import WordMatch
 from sora.core.words import GROUPED_NUMBER, NUMBER_MIN, join_number, list_plain_words
 
-_TERM: Final = re.compile(r""""((?:[^"\\]++|\\.)*+)(?:"|\Z)|'((?:[^'\\]++|\\.)*+)'|(\S++)""", re.S)
+_TERM: Final = re.compile(r""""((?>[^"\\]++|\\.)*+)(?:"|\Z)|'((?>[^'\\]++|\\.)*+)'|(\S++)""", re.S)
 _ESCAPED: Final = re.compile(r"\\(.)", re.S)
 _TERMS_MAX: Final = 50
 _QUOTATION_MARKS: Final = str.maketrans(
     dict.fromkeys("\u201c\u201d\u201e\u201f\u00ab\u00bb\uff02", '"')
     | dict.fromkeys("\u2018\u2019\u201a\u201b\u2039\u203a", "'")
 )
-_CORNER_BRACKETS: Final = re.compile(r'(?<!\\)"(?:[^"\\]++|\\.)*+"|[\u300c\u300e]([^\u300c-\u300f"]*+)[\u300d\u300f]')
+_CORNER_BRACKETS: Final = re.compile(r'(?<!\\)"(?>[^"\\]++|\\.)*+"|[\u300c\u300e]([^\u300c-\u300f"]*+)[\u300d\u300f]')
 """Matches a Japanese or Chinese quotation, or a phrase, within which its marks are ordinary characters."""
 _UNGROUPED_NUMBER: Final = re.compile(r"(?:[a-z]{2}\d\d[a-z]{0,4})?\d[a-z\d]*+", re.ASCII)
 _AROUND_NUMBER: Final = "+#()[],.;:!?"

@@ -22,11 +22,11 @@ _RECIPIENT_FIELDS: Final = tuple(
     HeaderProperty(name, name.encode(), "Addresses", is_all=True) for name in ("to", "cc", "bcc")
 )
 _CLOSED: Final = re.compile(
-    rb'(?:[^"(<]++|"(?:[^"\\]|\\.)*+"|\((?:[^()\\]|\\.|\([^()]*+\))*+\)|<(?:[^<>"]++|"(?:[^"\\]|\\.)*+")*+>)*+',
+    rb'(?>[^"(<]++|"(?>[^"\\]|\\.)*+"|\((?>[^()\\]|\\.|\([^()]*+\))*+\)|<(?>[^<>"]++|"(?>[^"\\]|\\.)*+")*+>)*+',
     re.DOTALL,
 )
 """The value of an address field in which each quotation mark, comment and bracket is closed."""
-_BCC: Final = re.compile(rb"^(?:resent-)?bcc[ \t]*+:[^\n]*+(?:\n[ \t][^\n]*+)*+(?:\n|\Z)", re.IGNORECASE | re.MULTILINE)
+_BCC: Final = re.compile(rb"^(?:resent-)?bcc[ \t]*+:[^\n]*+(?>\n[ \t][^\n]*+)*+(?:\n|\Z)", re.IGNORECASE | re.MULTILINE)
 _TRANSPORT_PARAMETERS: Final = frozenset(("SIZE", "BODY", "SMTPUTF8"))
 """Parameters that the server sets itself when it sends the message."""
 _HOLDFOR: Final = re.compile(r"[0-9]{1,9}\Z", re.ASCII)

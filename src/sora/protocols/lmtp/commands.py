@@ -19,7 +19,7 @@ from sora.core import errors
 from sora.core.delivery_parameters import RECIPIENT_REPORT_PARAMETERS, SENDER_REPORT_PARAMETERS
 from sora.protocols.lmtp.framer import ContentFault
 
-_PATH = re.compile(r'[ \t]*<((?>(?:[^"<>]|"(?:[^"\\]|\\.)*+")*))>(?:[ \t]+(.*))?\Z')
+_PATH = re.compile(r'[ \t]*<((?>(?:[^"<>]|"(?>[^"\\]|\\.)*+")*))>(?:[ \t]+(.*))?\Z')
 _ANY_PATH = re.compile(r"[ \t]*<(.*)>(?:[ \t]+(.*))?\Z", re.DOTALL)
 """For addresses with invalid quoting: the last `>` ends them."""
 _LHLO_NAME = re.compile(r"[A-Za-z0-9._:/+=@\[\]-]{1,255}\Z")

@@ -17,7 +17,7 @@ _TOKEN: Final = re.compile(
     rb'|"(?P<quoted>(?:[^"\\\r\n\0]|\\["\\])*)"'
 )
 _LITERAL: Final = re.compile(rb"\{(\d{1,15})(\+?)\}\Z")
-_CLOSED: Final = re.compile(rb'[^"]*+(?>(?:"(?:[^"\\]|\\.)*+"[^"]*+)*)\Z', re.S)
+_CLOSED: Final = re.compile(rb'[^"]*+(?>(?:"(?>[^"\\]|\\.)*+"[^"]*+)*)\Z', re.S)
 """Text in which each quoted string ends."""
 _XCLIENT: Final = re.compile(rb"XCLIENT[ ]+(.*)", re.I | re.S)
 _ESCAPED: Final = re.compile(rb"\\(.)", re.S)

@@ -30,7 +30,7 @@ from sora.servers.jmap.email.email_matching import EmailFilterEvaluator
 from sora.storage.packed_search import read_shown_text
 from sora.storage.text_packs import TextTable
 
-_WRITTEN_WORD: Final = re.compile(r"(?:[^\W_]++[\u0300-\u036f]*+)++")
+_WRITTEN_WORD: Final = re.compile(r"(?>[^\W_]++[\u0300-\u036f]*+)++")
 _LETTERS_MIN: Final = 4
 """A shorter word is similar to too many others."""
 _MISTYPED_MAX: Final = 3
