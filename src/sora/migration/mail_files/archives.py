@@ -7,7 +7,7 @@ import zipfile
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from shutil import copyfileobj
-from typing import IO, Final
+from typing import IO, Final, Self
 
 import attrs
 
@@ -86,18 +86,28 @@ class _LimitedTarHeader(tarfile.TarInfo):
     """A TAR header. Headers that would make the library read very much into memory are rejected."""
 
     @classmethod
-    def frombuf(cls, buf: bytes | bytearray, encoding: str, errors: str) -> "_LimitedTarHeader":
-        """Parse a header. Raises `tarfile.ReadError` if it is damaged or describes too many octets."""
+    def fromtarfile(cls, archive: tarfile.TarFile) -> Self:
+        """Read the headers of the next file. Raises `tarfile.ReadError` if they are damaged."""
+        # Overriding `frombuf` would not do: with the fix of CVE-2025-13462, the library does not call it.
+        offset = archive.fileobj.tell()
+        block = archive.fileobj.read(tarfile.BLOCKSIZE)
         try:
-            header = super().frombuf(buf, encoding, errors)
+            header = cls.frombuf(block, archive.encoding, archive.errors)
+            header.offset = offset
+            return header._proc_member(archive)
         except tarfile.HeaderError as error:
-            if not buf.strip(b"\0"):
+            if not block.strip(b"\0"):
                 raise
             # The library would take a `HeaderError` for the end of the archive.
             raise tarfile.ReadError(f"the archive is damaged or cut off: {error}") from None
-        if header.type in _DESCRIPTION_TYPES and header.size > _NAME_MAX:
-            raise tarfile.ReadError(f"the name of a file in it has {header.size} octets")
-        return header
+
+    def _proc_member(self, archive: tarfile.TarFile) -> Self:
+        """Check the size in a header. This is the library's hook for subclasses, which every header passes."""
+        if self.size < 0:
+            raise tarfile.ReadError("the archive is damaged: a file in it has a negative size")
+        if self.type in _DESCRIPTION_TYPES and self.size > _NAME_MAX:
+            raise tarfile.ReadError(f"the name of a file in it has {self.size} octets")
+        return super()._proc_member(archive)  # type: ignore[misc, no-any-return]
 
 
 def iterate_tar(file: IO[bytes]) -> Iterator[ArchiveMember]:

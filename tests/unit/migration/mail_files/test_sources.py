@@ -199,6 +199,24 @@ class ArchiveTests(SourcesCase):
         self.write("a.tar", self.tar("w:", (info, b"n" * 2_000_000)))
         self.assertIn("the name of a file in it has 2000000 octets", self.read(unpacked_max=9_000_000)[1][0])
 
+    def test_import_refuses_a_huge_tar_file_name_behind_a_short_one(self) -> None:
+        info = tarfile.TarInfo("x")
+        info.type = tarfile.GNUTYPE_LONGNAME
+        self.write("a.tar", self.tar("w:", (info, b"n"), (info, b"n" * 2_000_000)))
+        self.assertIn("the name of a file in it has 2000000 octets", self.read(unpacked_max=9_000_000)[1][0])
+
+    def test_import_reports_a_tar_member_with_a_negative_size(self) -> None:
+        info = tarfile.TarInfo("b")
+        info.size = -1
+        self.write("a.tar", self.tar("w:", (tarfile.TarInfo("a"), MBOX))[:1_024] + info.tobuf(tarfile.GNU_FORMAT))
+        found, [reason] = self.read()
+        self.assertEqual(found, ["a"])
+        self.assertIn("negative size", reason)
+
+    def test_import_accepts_a_tar_archive_that_is_cut_off_in_its_padding(self) -> None:
+        self.write("a.tar", self.tar("w:", (tarfile.TarInfo("a"), MBOX))[:1_100])
+        self.assertEqual(self.read(), (["a"], []))
+
 
 class GuardTests(SourcesCase):
     """A user changes the folder while an administrator imports it."""
