@@ -1,8 +1,9 @@
 """A copy of the saved bucket for each test. `README.md` says what it holds."""
 
 import json
+import os
 import shutil
-import subprocess
+import tarfile
 import tempfile
 from pathlib import Path
 
@@ -19,13 +20,24 @@ DATABASE = "5fcc9f780dc84f43af866c024e2e0f62"
 """The database that wrote the catalogue."""
 
 
+def _unpack_bucket(folder: Path) -> None:
+    """Write the saved files with their times. Python 3.11.2 has no filter that makes `extractall` ignore owners."""
+    with tarfile.open(HERE / "bucket.tar.xz") as archive:
+        for member in archive:
+            if content := archive.extractfile(member):
+                path = folder / member.name
+                path.parent.mkdir(parents=True, exist_ok=True)
+                path.write_bytes(content.read())
+                os.utime(path, (member.mtime, member.mtime))
+
+
 class SavedBucket:
     """The files in `folder`, as `stored` objects, and as `objects` that are unpacked and decrypted."""
 
     def __init__(self, test: unittest.TestCase) -> None:
         self.folder = Path(tempfile.mkdtemp(prefix="sora-test-bucket-"))
         test.addCleanup(shutil.rmtree, self.folder)
-        subprocess.run(["tar", "-xJf", HERE / "bucket.tar.xz", "--no-same-owner", "-C", self.folder], check=True)
+        _unpack_bucket(self.folder)
         self.stored = DirectoryObjectStore(self.folder, reactor=reactor)
         test.addCleanup(self.stored.close)
         ring = KeyRing([b"\x11" * 32])
