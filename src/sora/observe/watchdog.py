@@ -3,6 +3,10 @@
 A turn lasts from the return of one poll to the next poll. A wrapper around the reactor's poller measures it, which
 costs two reads of the clock. A thread regularly records the stack of a turn that takes too long. While the reactor is
 idle, the thread waits too.
+
+A turn also takes long if the host is busy or the process was paused, and its stack then shows innocent code. So a
+warning has the stack only if the turn's CPU time alone deserves the warning. Otherwise it names the place in one line,
+which is enough to find a call that waits. At the level `debug`, it always has the stack.
 """
 
 import sys
@@ -13,10 +17,11 @@ from types import FrameType
 from typing import Any, Final
 
 from twisted.application.service import Service
-from twisted.logger import Logger, LogLevel
+from twisted.logger import Logger
 
 from sora.aio import Reactor
 from sora.observe import metrics
+from sora.observe.log import log_settings
 
 LIMIT: Final = 0.05
 """Maximum seconds of a turn; users of other connections would notice longer ones."""
@@ -24,7 +29,7 @@ WARN_LIMIT: Final = 1.0
 """Seconds after which operators get a warning, because users notice the delay. Shorter delays are logged for
 developers."""
 LOG_INTERVAL: Final = 10.0
-"""Minimum seconds between two log lines of the same level; the metric counts every long turn."""
+"""Minimum seconds between two log lines of the same kind; the metric counts every long turn."""
 _STACK_MAX: Final = 12
 
 
@@ -36,6 +41,15 @@ def _format_stack(frame: FrameType | None) -> str:
         lines.append(f'  File "{code.co_filename}", line {frame.f_lineno}, in {code.co_name}')
         frame = frame.f_back
     return "\n".join(reversed(lines))
+
+
+def _format_place(frame: FrameType | None) -> str:
+    """Return the innermost place of a stack in sora's own code; empty if there is none."""
+    while frame is not None:
+        if (module := frame.f_globals.get("__name__", "")).startswith("sora.") and module != __name__:
+            return f" in {module}.{frame.f_code.co_qualname}:{frame.f_lineno}"
+        frame = frame.f_back
+    return ""
 
 
 class _WatchedPoller:
@@ -84,8 +98,12 @@ class ReactorWatchdog(Service):
         self._reactor = reactor
         self._limit = limit
         self._poller: _WatchedPoller | None = None
-        self._seen: tuple[float, str] = (0.0, "")
-        self._logged = dict.fromkeys((LogLevel.warn, LogLevel.debug), -LOG_INTERVAL)
+        self._seen = (0.0, "", "")
+        """The beginning, the stack and the place of the last long turn."""
+        self._logged: dict[tuple[bool, bool], float] = {}
+        self._cpu_clock = 0
+        self._cpu_time_before = 0.0
+        """The reactor's CPU time near the beginning of the turn. Reading it in each turn would cost a system call."""
         self._ended = threading.Event()
         self._thread: threading.Thread | None = None
 
@@ -93,6 +111,8 @@ class ReactorWatchdog(Service):
         """Wrap the reactor's poller, and start the thread."""
         super().startService()  # type: ignore[no-untyped-call]
         if hasattr(self._reactor, "_poller"):
+            self._cpu_clock = time.pthread_getcpuclockid(threading.get_ident())
+            self._cpu_time_before = self._read_cpu_time()
             self._poller = _WatchedPoller(self._reactor._poller, self._limit, self._record_blocked)
             self._reactor._poller = self._poller
             self._ended.clear()
@@ -112,20 +132,33 @@ class ReactorWatchdog(Service):
             self._thread.join()
             self._poller = self._thread = None
 
+    def _read_cpu_time(self) -> float:
+        return time.clock_gettime(self._cpu_clock)
+
     # ------------------------------------------------------------ in the reactor
 
     def _record_blocked(self, since: float, took: float) -> None:
         metrics.REACTOR_BLOCKED.observe(took)
         now = since + took
-        level = LogLevel.warn if took >= WARN_LIMIT else LogLevel.debug
-        if now - self._logged[level] < LOG_INTERVAL:
+        cpu_time = self._read_cpu_time()
+        used = cpu_time - self._cpu_time_before
+        self._cpu_time_before = cpu_time
+        is_warning = took >= WARN_LIMIT
+        has_computed = used >= WARN_LIMIT - 2 * self._limit  # the thread may have read the clock within this turn
+        if now - self._logged.get((is_warning, has_computed), -LOG_INTERVAL) < LOG_INTERVAL:
             return
-        self._logged[level] = now
-        seen, seen_stack = self._seen
-        stack = seen_stack if seen == since else ""
-        if level is LogLevel.warn:
+        self._logged[is_warning, has_computed] = now
+        seen, stack, place = self._seen
+        if seen != since:
+            stack = place = ""
+        if is_warning:
+            cause = f", with {used * 1000:.0f} ms of CPU time: the host is busy, or a call waited{place}"
             self.log.warn(
-                "the reactor was blocked for {took:.0f} ms", event="reactor-blocked", took=took * 1000, stack=stack
+                "the reactor was blocked for {took:.0f} ms{cause}",
+                event="reactor-blocked",
+                took=took * 1000,
+                cause="" if has_computed else cause,
+                stack=stack if has_computed or log_settings.shows_debug else "",
             )
         else:
             self.log.debug(
@@ -146,8 +179,11 @@ class ReactorWatchdog(Service):
             self.record_stack(reactor_thread, time.perf_counter())
 
     def record_stack(self, reactor_thread: int, now: float) -> None:
-        """Record the stack of the reactor's thread if its turn already takes too long."""
+        """Record the stack of the reactor's thread if its turn already takes too long, and otherwise its CPU time."""
         poller = self._poller
         since = poller.turn_began_at if poller is not None else 0.0
         if since and now - since > self._limit:
-            self._seen = (since, _format_stack(sys._current_frames().get(reactor_thread)))
+            frame = sys._current_frames().get(reactor_thread)
+            self._seen = (since, _format_stack(frame), _format_place(frame))
+        else:
+            self._cpu_time_before = self._read_cpu_time()

@@ -7,7 +7,9 @@ import time
 from twisted.logger import LogLevel, globalLogPublisher
 from twisted.trial import unittest
 
+from sora import aio
 from sora.net import lean_reactor
+from sora.observe.log import log_settings
 from sora.observe.watchdog import LOG_INTERVAL, WARN_LIMIT, ReactorWatchdog, _WatchedPoller
 from tests.metric_values import read_metric
 
@@ -43,9 +45,14 @@ class WatchdogTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.now = 100.0
         self.patch(time, "perf_counter", lambda: self.now)
+        self.waited = 0.0
+        self.patch(ReactorWatchdog, "_read_cpu_time", lambda _: self.now - self.waited)
+        self.patch(log_settings, "shows_debug", False)
         self.reactor = Reactor()
         self.inner = self.reactor._poller
         self.watchdog = ReactorWatchdog(self.reactor, limit=LIMIT)
+        # The tests take the samples themselves.
+        self.patch(self.watchdog, "_watch_turns", lambda *_: None)
         self.watchdog.startService()
         self.addCleanup(lambda: self.watchdog.running and self.watchdog.stopService())
         self.lines: list[str] = []
@@ -69,6 +76,43 @@ class WatchdogTests(unittest.SynchronousTestCase):
         self.reactor._poller.poll(0.0, 1)
         # It waits again.
         self.reactor._poller.turn_began_at = 0.0  # type: ignore[attr-defined]
+
+    def stall(self, *, computing: float, waiting: float) -> str:
+        """Take a turn that is sampled below `aio.start`, and return the last line of the log."""
+
+        async def work() -> None:
+            self.now += computing + waiting
+            self.waited += waiting
+            self.watchdog.record_stack(threading.get_ident(), self.now)
+
+        self.reactor._poller.poll(0.0, 1)
+        self.successResultOf(aio.start(work()))
+        self.reactor._poller.poll(0.0, 1)
+        return self.lines[-1]
+
+    def test_stall_on_a_busy_host_is_one_line_with_the_place(self) -> None:
+        self.assertRegex(
+            self.stall(computing=0.5, waiting=2),
+            r"^the reactor was blocked for 2500 ms, with 500 ms of CPU time: .* in sora\.aio\.\S+:\d+$",
+        )
+
+    def test_stall_without_cpu_time_has_its_stack_at_debug_level(self) -> None:
+        self.patch(log_settings, "shows_debug", True)
+        self.assertIn(__file__, self.stall(computing=0, waiting=2))
+
+    def test_long_computation_has_its_stack_even_directly_after_a_pause(self) -> None:
+        self.stall(computing=0, waiting=2)
+        self.assertIn(__file__, self.stall(computing=1, waiting=2))
+
+    def test_cpu_time_of_earlier_short_turns_does_not_count_for_a_stall(self) -> None:
+        for _ in range(50):
+            self.turn(0.04)
+        self.watchdog.record_stack(threading.get_ident(), self.now)
+        self.assertNotIn(__file__, self.stall(computing=0, waiting=2))
+
+    def test_cpu_time_of_an_earlier_stall_does_not_count_for_the_next(self) -> None:
+        self.stall(computing=2, waiting=0)
+        self.assertNotIn(__file__, self.stall(computing=0, waiting=2))
 
     def test_long_reactor_stall_is_counted_and_logged_as_a_warning(self) -> None:
         self.turn(WARN_LIMIT)
@@ -135,7 +179,7 @@ class WatchdogTests(unittest.SynchronousTestCase):
 
         watched.turn_event, self.watchdog._ended = TurnEvent(), StopEvent()
         self.patch(self.watchdog, "record_stack", lambda *_: done.append("looks"))
-        self.watchdog._watch_turns(watched, 0)
+        ReactorWatchdog._watch_turns(self.watchdog, watched, 0)
         self.assertEqual(done, ["waits", "looks", "looks"])
         self.assertEqual(watched.last_turn_began_at, self.now)
 
@@ -149,7 +193,9 @@ class WatchdogTests(unittest.SynchronousTestCase):
     def test_watchdog_starts_and_stops_without_error_on_an_unsupported_reactor(self) -> None:
         watchdog = ReactorWatchdog(object())
         watchdog.startService()
+        self.assertIsNone(watchdog._thread)
         watchdog.stopService()
+        self.assertFalse(watchdog.running)
 
     def test_watchdog_detects_a_stall_in_the_optimized_epoll_reactor_too(self) -> None:
         from twisted.internet.epollreactor import EPollReactor
