@@ -117,12 +117,15 @@ class ParentServer(ServerService):
     async def open(self) -> None:
         """Start the database if necessary, then the children, then the metrics servers."""
         configuration = self.configuration
+        if self.extra_server is not None and self.extra_server not in configuration.servers:
+            self._plan_processes(self._worker_count)
         if configuration.process.transport == "lean":
             lean_reactor.install(self._reactor)
         self._child_starter.ensure_fork_server()
         if configuration.uses_database(self.only):
             await self._open_database(configuration)
         self._prepare_for_workers()
+        self.release_extra_port()
         self.sockets.bind()
         self._api_sockets.bind()
         # Clients need not wait for the jobs.

@@ -2,13 +2,37 @@
 
 import socket
 from collections.abc import Mapping
+from typing import Final
 
 import attrs
 
 from sora.config.model import Configuration
+from sora.config.servers import ServerSection
 from sora.core.errors import ConfigurationInvalid
 from sora.core.listening import TcpAddress
-from sora.net.listeners import TakenAddressComplaint
+from sora.net.listeners import TakenAddressComplaint, bind_socket
+
+EXTRA_SERVER: Final = ServerSection(name="pop3", type="pop3", addr="127.0.0.1:1110")
+"""The server that a start without a configuration file adds to the default servers, if its port is free."""
+
+
+def add_extra_server(configuration: Configuration) -> Configuration:
+    """Return the configuration with `EXTRA_SERVER`."""
+    return attrs.evolve(configuration, servers={**configuration.servers, EXTRA_SERVER.name: EXTRA_SERVER})
+
+
+def omit_server(configuration: Configuration, name: str) -> Configuration:
+    """Return the configuration without one of its servers."""
+    return attrs.evolve(configuration, servers={key: one for key, one in configuration.servers.items() if key != name})
+
+
+def reserve_port(configuration: Configuration, name: str) -> socket.socket:
+    """Return a socket that keeps other programs off a server's port. Raises `ConfigurationInvalid` if it is taken."""
+    address = configuration.servers[name].listen_address
+    for other in configuration.list_started_servers():
+        if other.name != name and other.listen_address == address:
+            raise ConfigurationInvalid([f"the server {other.name} has the address {address}"])
+    return bind_socket(address)
 
 
 def parse_ports(words: str) -> dict[str, int]:

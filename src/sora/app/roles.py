@@ -4,7 +4,7 @@ A worker has the role of listeners. The jobs process has the HTTP APIs and the j
 """
 
 import socket
-from collections.abc import Awaitable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from enum import Enum, auto
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Protocol
@@ -76,6 +76,8 @@ class ProcessPlan:
     """The key with which all throttles make the digests of failed passwords."""
     report_fact: FactReporter | None = None
     """Gets connection counts and changes of backends."""
+    before_listening: Callable[[], None] | None = None
+    """Is called when the roles are built, before they bind their sockets."""
 
 
 class ProcessRoles:
@@ -111,6 +113,8 @@ class ProcessRoles:
             self._build_roles(configuration, self.storage, plan)
         if self.servers is not None and plan.report_fact is not None:
             self.servers.report_facts(plan.report_fact)
+        if plan.before_listening is not None:
+            plan.before_listening()
         for role in self._list_roles():
             await role.start()
         memory_tuning.freeze_objects()

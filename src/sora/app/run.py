@@ -14,7 +14,7 @@ from twisted.logger import Logger
 from sora.aio import Reactor, get_reactor
 from sora.app.demo.settings import add_trial_settings
 from sora.app.hostname import find_hostname
-from sora.app.ports import apply_ports, omit_forbidden_servers
+from sora.app.ports import EXTRA_SERVER, add_extra_server, apply_ports, omit_forbidden_servers
 from sora.app.processes import executable_memory
 from sora.app.processes.memory_tuning import MemoryTrimmer
 from sora.app.processes.monotonic_clock import use_monotonic_clock
@@ -74,8 +74,8 @@ def make_service(
 
     def read() -> Configuration:
         loaded = load_configuration(config, secrets=SecretRequirement.FOR_SERVING)
-        if with_demo_account and config is None:
-            loaded = add_trial_settings(loaded)
+        if config is None:
+            loaded = add_extra_server(add_trial_settings(loaded) if with_demo_account else loaded)
         loaded = choose_state_directory(loaded, config, state, working)
         return omit_forbidden_servers(apply_ports(loaded, ports or {}))
 
@@ -102,6 +102,7 @@ def make_service(
         server_log.apply_settings(logging, find_hostname(configuration))
     except OSError as error:
         raise ConfigurationInvalid([f"logging.output: {logging.output}: {error.strerror}"]) from None
+    _log_configuration_source(config, configuration.embedded.state)
     reactor = get_reactor()
     use_monotonic_clock(reactor)
     service: ServerService
@@ -116,6 +117,8 @@ def make_service(
 
         service = SingleProcessServer(configuration, only=only, read_configuration=read)
     service.with_demo_account = with_demo_account
+    if config is None and only is None and EXTRA_SERVER.name not in (ports or {}):
+        service.extra_server = EXTRA_SERVER.name
     service.ready.addErrback(_exit_after_failed_start, reactor)
     if uses_own_log:
         service.log_observer = server_log.observer()
@@ -131,6 +134,18 @@ def make_service(
     signals.setServiceParent(service)  # type: ignore[no-untyped-call]
     service.ready.addCallback(_announce_ready, service, reactor)
     return service
+
+
+def _log_configuration_source(config: Path | None, state: Path) -> None:
+    """Log which configuration is used. Twisted keeps the line until twistd has opened its log."""
+    if config is None:
+        _log.info(
+            "using the built-in configuration, with the data in {state}; to name a file: twistd -n sora --config FILE",
+            event="configuration-built-in",
+            state=state,
+        )
+    else:
+        _log.info("using the configuration file {file}", event="configuration-file", file=config)
 
 
 def _announce_ready(_: object, service: ServerService, reactor: Reactor) -> None:

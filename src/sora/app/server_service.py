@@ -1,5 +1,6 @@
 """The base of both kinds of server: asynchronous start and stop, signals, reload and the control socket."""
 
+import socket
 from abc import abstractmethod
 from collections.abc import Callable
 from typing import Any
@@ -24,7 +25,7 @@ from sora.app.monitoring import health
 from sora.app.monitoring.history import FigureHistory
 from sora.app.monitoring.metrics_servers import MetricsServers
 from sora.app.monitoring.process_metrics import DiskFigures, ProcessFigures, run_scrape_step
-from sora.app.ports import explain_taken_port
+from sora.app.ports import explain_taken_port, omit_server, reserve_port
 from sora.app.shared_state.nodes import ClusterNodes
 from sora.app.wiring.certificates import CertificateExpiryMetrics
 from sora.config.model import Configuration
@@ -70,6 +71,9 @@ class ServerService(MultiService):
         self.ready: Deferred[None] = Deferred()
         self.with_demo_account = False
         """Whether to create the demonstration account and print commands to try."""
+        self.extra_server: str | None = None
+        """The name of a server that nobody has asked for, and that is left out if its port is taken."""
+        self._reserved_port: socket.socket | None = None
         self.embedded: EmbeddedPostgres | None = None
         """The embedded PostgreSQL, if this server has started it."""
         self._reactor = reactor = reactor or get_reactor()
@@ -245,6 +249,7 @@ class ServerService(MultiService):
             await starting
         if self.running:
             await MultiService.stopService(self)  # type: ignore[no-untyped-call]
+        self.release_extra_port()
         self.history.stop()
         await self.control_server.close()
         await self.nodes.stop()
@@ -253,8 +258,31 @@ class ServerService(MultiService):
         await self.close()
         self.log.info("stopped", event="stopped")
 
+    def _reserve_extra_port(self, name: str) -> None:
+        """Keep the port of the extra server while the database starts, or else leave that server out."""
+        try:
+            self._reserved_port = reserve_port(self.configuration, name)
+        except ConfigurationInvalid as error:
+            self.log.warn(
+                "starting without {server}: {reason}; to use another port: {remedy}",
+                event="server-omitted",
+                server=name,
+                reason=error.complaints[0],
+                remedy=f"make run PORTS={name}=PORT" if self.with_demo_account else f"start with --ports {name}=PORT",
+            )
+            self.configuration = omit_server(self.configuration, name)
+            read = self._read_configuration
+            self._read_configuration = lambda: omit_server(read(), name)
+
+    def release_extra_port(self) -> None:
+        """Release the port of the extra server. Call this directly before the listeners are bound."""
+        if self._reserved_port is not None:
+            self._reserved_port.close()
+
     async def _start(self) -> None:
         try:
+            if self.extra_server is not None:
+                self._reserve_extra_port(self.extra_server)
             await self.open()
             # Join the cluster only now, because the facts of other nodes need processes that apply them.
             self.nodes.start()

@@ -45,6 +45,7 @@ class SingleProcessServer(ServerService):
             on_sign_in=self.nodes.publish_sign_in,
             sign_in_key=self.nodes.sign_in_key,
             report_fact=report_fact if configuration.cluster.enabled else None,
+            before_listening=self.release_extra_port,
         )
         await self.roles.start(configuration, plan)
         self.serve_metrics()

@@ -5,7 +5,6 @@ import imaplib
 import json
 import os
 import re
-import shutil
 import signal
 import socket
 import subprocess
@@ -148,12 +147,14 @@ class EmbeddedDefaultsTests(ProcessTests):
         process = self.twistd()
         said = self.wait_for_output("ls '")
         deliver, read, look = [line for line in said.splitlines() if line[:1] not in "#"]
+        self.assertIn(f"using the configuration file {self.config}", self.log.read_text().splitlines()[0])
+        self.assertNotIn("pop3", self.log.read_text())
         password = self.state / "demo-password"
         self.assertEqual(password.stat().st_mode & 0o777, 0o600)
         self.assertNotIn(self.password(), said + self.log.read_text())
         run("/bin/sh", "-c", deliver.replace("python3", sys.executable, 1))
-        if shutil.which("curl") is not None:
-            self.assertIn("It works", run("/bin/sh", "-c", read).stdout)
+        read = read.replace("python3", sys.executable, 1)
+        self.assertIn("It works", run("/bin/sh", "-c", read).stdout)
         self.assertIn("demo-password", run("/bin/sh", "-c", look).stdout)
         [(_, data)] = self.inbox()
         self.assertIn(b"It works", data)
@@ -161,8 +162,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         run("/bin/sh", "-c", deliver.replace("python3", sys.executable, 1))
         (_, first), (_, second) = self.inbox()
         self.assertEqual(first, data)
-        if shutil.which("curl") is not None:
-            self.assertIn(second[second.index(b"It works") :].decode().strip(), run("/bin/sh", "-c", read).stdout)
+        self.assertIn(second[second.index(b"It works") :].decode().strip(), run("/bin/sh", "-c", read).stdout)
         # Restart on the same state: password and mail must be unchanged.
         before = self.inbox()
         self.assertIn(_end(process), (0, -signal.SIGTERM))

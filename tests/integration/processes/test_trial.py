@@ -1,21 +1,38 @@
 """The server as `make run` starts it: without a configuration, with two people and a team."""
 
 import base64
+import signal
+import socket
+import subprocess
+import sys
 import time
 import urllib.request
 from typing import Any
 
-from tests.integration.clients.programs import CHECKOUT, free_ports
+from tests.integration.clients.programs import CHECKOUT, die_with_parent, free_ports, run
+from tests.integration.prepared import make_state
 from tests.integration.processes.test_service_process import DEMO, LIMIT, START, ProcessTests, _end
 from tests.integration.warm import Program
 from tests.long import long_test
 from tests.system.clients import BlockingJmapClient
 
+DEFAULT_SERVERS = ("imap", "lmtp", "imaps", "managesieve", "http")
+TWISTD_WITH_OTHER_DEFAULTS = """
+import attrs
+from sora.app import ports
+from sora.config.process import ProcessSection
+from twisted.scripts.twistd import run
+
+ports.EXTRA_SERVER = attrs.evolve(ports.EXTRA_SERVER, addr="127.0.0.1:{pop3}")
+ProcessSection.worker_count = {workers}
+run()
+"""
+
 
 class TrialTests(ProcessTests):
     def start_trial(self) -> dict[str, int]:
         """Start the server, and return the ports of its servers."""
-        ports = dict(zip(("imap", "lmtp", "imaps", "managesieve", "http", "admin"), free_ports(6), strict=True))
+        ports = dict(zip((*DEFAULT_SERVERS, "admin", "pop3"), free_ports(7), strict=True))
         words = ("--state", str(self.state), "--ports", " ".join(f"{name}={port}" for name, port in ports.items()))
         with self.output.open("ab") as output, self.log.open("ab") as log:
             self.addCleanup(_end, Program(*START, "sora", "--try", *words, stdout=output, stderr=log, cwd=CHECKOUT))
@@ -50,6 +67,18 @@ class TrialTests(ProcessTests):
             time.sleep(0.05)
         return ids
 
+    def test_printed_commands_deliver_by_lmtp_and_read_by_imap_and_pop3(self) -> None:
+        make_state(self.state)
+        self.start_trial()
+        commands = [line for line in self.output.read_text().splitlines() if line.startswith("python3 ")]
+        _, by_imap, by_pop3 = (
+            run("/bin/sh", "-c", '"$0"' + command.removeprefix("python3"), sys.executable).stdout
+            for command in commands
+        )
+        self.assertIn("It works", by_imap)
+        self.assertEqual(by_pop3.split(), by_imap.split())
+        self.assertRegex(self.log.read_text().splitlines()[0], "using the built-in configuration.* --config FILE")
+
     @long_test
     def test_mail_reaches_a_colleague_and_comes_back_from_other_addresses(self) -> None:
         ports = self.start_trial()
@@ -61,3 +90,66 @@ class TrialTests(ProcessTests):
         self.send_at_once(demo, ["ben@example.org", "ann@example.net"])
         self.assertEqual(len(self.wait_for_mail(self.sign_in("ben@example.org", ports["http"]), "Lunch")), 1)
         self.assertEqual(len(self.wait_for_mail(demo, "tried")), 1)
+
+
+@long_test
+class Pop3PortTests(ProcessTests):
+    """Plain `twistd -n sora`, while `other_program` has the default port of POP3."""
+
+    workers = 1
+
+    def setUp(self) -> None:
+        super().setUp()
+        make_state(self.state)
+        self.pop3, *others = free_ports(6)
+        self.ports = dict(zip(DEFAULT_SERVERS, others, strict=True))
+        self.other_program = socket.create_server(("127.0.0.1", self.pop3))
+        self.addCleanup(self.other_program.close)
+
+    def start_server(self, **named: int) -> "subprocess.Popen[bytes]":
+        program = TWISTD_WITH_OTHER_DEFAULTS.format(pop3=self.pop3, workers=self.workers)
+        ports = " ".join(f"{name}={port}" for name, port in (self.ports | named).items())
+        with self.log.open("ab") as log:
+            process = subprocess.Popen(
+                [sys.executable, "-c", program, "-n", "sora", "--state", self.state, "--ports", ports],
+                cwd=self.directory,
+                stderr=log,
+                preexec_fn=die_with_parent,  # noqa: PLW1509  calls nothing that takes a lock
+            )
+        self.addCleanup(_end, process)
+        return process
+
+    def read_greeting(self, port: int) -> bytes:
+        self.wait_for_log(f"listening on 127.0.0.1:{port}")
+        with socket.create_connection(("127.0.0.1", port)) as client:
+            return client.recv(4, socket.MSG_WAITALL)
+
+    def reload_and_replace_workers(self, process: "subprocess.Popen[bytes]") -> None:
+        process.send_signal(signal.SIGHUP)
+        self.wait_for_log("event=configuration-read")
+        self.assertIn("nothing has changed", self.log.read_text())
+        process.send_signal(signal.SIGUSR2)
+        self.wait_for_log("event=rolled" if self.workers else "event=no-children")
+
+    def test_free_default_port_serves_pop3_also_after_a_reload(self) -> None:
+        self.other_program.close()
+        process = self.start_server()
+        self.assertEqual(self.read_greeting(self.pop3), b"+OK ")
+        self.reload_and_replace_workers(process)
+        self.assertEqual(self.read_greeting(self.pop3), b"+OK ")
+
+    def test_server_starts_and_reloads_without_pop3_if_its_default_port_is_taken(self) -> None:
+        process = self.start_server()
+        self.assertEqual(self.read_greeting(self.ports["imap"]), b"* OK")
+        self.assertRegex(self.log.read_text(), "starting without pop3: .* --ports pop3=PORT")
+        self.reload_and_replace_workers(process)
+        self.assertEqual(self.read_greeting(self.ports["imap"]), b"* OK")
+
+    def test_start_fails_if_the_port_that_was_named_for_pop3_is_taken(self) -> None:
+        process = self.start_server(pop3=self.pop3)
+        self.wait_for_log(f"cannot start: cannot listen on 127.0.0.1:{self.pop3}")
+        self.assertEqual(process.wait(), 1)
+
+
+class SingleProcessPop3PortTests(Pop3PortTests):
+    workers = 0

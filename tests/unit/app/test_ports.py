@@ -51,6 +51,25 @@ class PortsTests(unittest.SynchronousTestCase):
         self.assertEqual(explain_taken_port("no room", configuration, with_demo_account=True), "no room")
 
 
+class ExtraServerTests(unittest.SynchronousTestCase):
+    def setUp(self) -> None:
+        self.configuration = ports.add_extra_server(parse_configuration(""))
+
+    def test_pop3_has_port_1110_on_loopback(self) -> None:
+        self.assertEqual([one.addr for one in self.configuration.list_started_servers("pop3")], ["127.0.0.1:1110"])
+
+    def test_reserved_port_is_refused_to_a_server_that_starts_at_the_same_time(self) -> None:
+        with ports.reserve_port(apply_ports(self.configuration, {"pop3": 0}), "pop3") as reserved:
+            second = apply_ports(self.configuration, {"pop3": reserved.getsockname()[1]})
+            error = self.assertRaises(ConfigurationInvalid, ports.reserve_port, second, "pop3")
+        self.assertIn("another program listens there", str(error))
+
+    def test_port_that_was_given_to_another_server_is_not_reserved(self) -> None:
+        configuration = apply_ports(self.configuration, {"imap": 1110})
+        error = self.assertRaises(ConfigurationInvalid, ports.reserve_port, configuration, "pop3")
+        self.assertEqual(error.complaints, ["the server imap has the address 127.0.0.1:1110"])
+
+
 class OptionalServerTests(unittest.SynchronousTestCase):
     def test_server_skips_an_optional_listener_if_it_lacks_permission_to_bind_the_port(self) -> None:
         text = """

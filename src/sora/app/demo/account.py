@@ -1,4 +1,4 @@
-"""The demonstration accounts, links and three commands to paste, for people who try sora with its embedded defaults."""
+"""The demonstration accounts, links and commands to paste, for people who try sora with its embedded defaults."""
 
 import os
 import secrets
@@ -111,14 +111,12 @@ def _print_commands(configuration: Configuration, addresses: ServerAddresses, fi
     mail = f"f'From: you@example.org\\nTo: {DEMO_ADDRESS}\\nSubject: hello\\n\\nIt works, at {{time.time()}}.'"
     host, port = lmtp.host or "127.0.0.1", lmtp.port
     send = f"import smtplib, time; smtplib.LMTP('{host}', {port}).sendmail('you@example.org', '{DEMO_ADDRESS}', {mail})"
-    newest = f"imap://{imap.host or '127.0.0.1'}:{imap.port}/INBOX;MAILINDEX=*"
     lines = (
         "",
         *_list_link_lines(configuration, addresses, file),
         "# Deliver a message:",
         f'python3 -c "{send}"',
-        "# Show the newest message:",
-        f"curl --user \"{DEMO_ADDRESS}:$(cat {_quote_path(file)})\" '{newest}'",
+        *_list_reading_lines(imap, addresses.find_plain_address("pop3"), file),
         "# Everything is stored here:",
         f"ls {_quote_path(file.parent)}",
         "",
@@ -127,6 +125,25 @@ def _print_commands(configuration: Configuration, addresses: ServerAddresses, fi
     if sys.__stdout__ is not None:
         sys.__stdout__.write("\n".join(lines) + "\n")
         sys.__stdout__.flush()
+
+
+def _list_reading_lines(imap: TcpAddress, pop3: TcpAddress | None, file: Path) -> Iterator[str]:
+    """Yield the commands that show the newest message, each after its comment. They need no program except Python."""
+    yield "# Show the newest message:"
+    program = (
+        f"import imaplib; c = imaplib.IMAP4('{imap.host or '127.0.0.1'}', {imap.port}); "
+        f"c.login('{DEMO_ADDRESS}', input()); c.select(); "
+        "print(c.fetch('*', 'BODY[]')[1][0][1].decode(errors='replace'))"
+    )
+    yield f'python3 -c "{program}" < {_quote_path(file)}'
+    if pop3 is not None:
+        yield "# Show it by POP3:"
+        program = (
+            f"import poplib; c = poplib.POP3('{pop3.host or '127.0.0.1'}', {pop3.port}); "
+            f"c.user('{DEMO_ADDRESS}'); c.pass_(input()); "
+            "print(b'\\n'.join(c.retr(c.stat()[0])[1]).decode(errors='replace'))"
+        )
+        yield f'python3 -c "{program}" < {_quote_path(file)}'
 
 
 def _list_link_lines(configuration: Configuration, addresses: ServerAddresses, file: Path) -> Iterator[str]:

@@ -67,7 +67,7 @@ class DemoAccountTests(unittest.SynchronousTestCase):
         self.assertTrue(verify_password(file.read_text().strip().encode(), credential.hash))
         self.assertEqual(len(lines), 3)
         self.assertIn("smtplib.LMTP('127.0.0.1', 2003)", lines[0])
-        self.assertIn("imap://127.0.0.1:1143/INBOX", lines[1])
+        self.assertIn("imaplib.IMAP4('127.0.0.1', 1143)", lines[1])
         self.assertIn(str(self.state.absolute()), lines[2])
         self.assertNotIn(file.read_text().strip(), "".join(lines))
 
