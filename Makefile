@@ -53,7 +53,7 @@ build: venv  ## prepare `make run`, and check that the programs start
 run: export STATE := $(value STATE)
 run: $(VENV)/.ready-to-run src/sora/VERSION  ## try the server (STATE=DIR: its state directory; PORTS='imap=1144 lmtp=2004': other ports)
 	@mkdir -p "$$STATE"
-	@exec $(BIN)/twistd --nodaemon --pidfile= --logger sora.observe.log.observer sora --try --state "$$STATE" --ports '$(PORTS)'
+	@exec $(BIN)/python scripts/run_twistd.py --nodaemon --pidfile= --logger sora.observe.log.observer sora --try --state "$$STATE" --ports '$(PORTS)'
 
 .PHONY: cluster
 cluster: venv  ## try a highly available cell on loopback: etcd, Patroni, SeaweedFS, two nodes, a proxy (PORT=N: the first of 20 ports)

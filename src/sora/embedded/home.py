@@ -93,7 +93,9 @@ class SystemAccount:
         if self.uid < 0:
             return all(os.access(path, os.R_OK | os.X_OK) for path in paths)
         probe = [sys.executable, "-IS", "-c", _PROBE_SCRIPT, *self.make_launcher_arguments(), *map(str, paths)]
-        return subprocess.run(probe, check=False, cwd="/", capture_output=True).returncode == 0  # noqa: S603
+        # Ctrl-C must not end the probe: that would count as a refusal, and move the data out of the state directory.
+        done = subprocess.run(probe, check=False, cwd="/", capture_output=True, start_new_session=True)  # noqa: S603
+        return done.returncode == 0
 
     def make_command(self, directory: Path, command: Sequence[str]) -> list[str]:
         """Return the arguments that run `command` (with an absolute path) as the account in `directory`."""

@@ -2,8 +2,11 @@
 
 import os
 import signal
+import subprocess
+import sys
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
@@ -63,6 +66,23 @@ class SignalTests(unittest.SynchronousTestCase):
         self.assertEqual(done, ["stop"])
         handler.handle_stop_signal()
         self.assertEqual(done, ["stop", "at once", 1])
+
+    def test_ctrl_c_before_the_reactor_runs_is_queued_as_a_stop(self) -> None:
+        installed: dict[int, Any] = {}
+        reactor = mock.Mock()
+        handler = SignalHandlers(reactor, stop_now=lambda: None, other_handlers={})
+        with mock.patch.object(signal, "signal", installed.__setitem__):
+            handler.startService()
+        installed[signal.SIGINT]()
+        reactor.callFromThread.assert_called_once_with(handler.handle_stop_signal)
+
+    def test_ctrl_c_during_the_imports_of_make_run_prints_nothing(self) -> None:
+        folder = Path(self.mktemp()).absolute()
+        folder.mkdir()
+        (folder / "twisted.py").write_text("import signal; signal.raise_signal(signal.SIGINT)")
+        command = [sys.executable, "-S", Path(__file__).parents[3] / "scripts/run_twistd.py"]
+        done = subprocess.run(command, env={**os.environ, "PYTHONPATH": str(folder)}, capture_output=True, check=False)
+        self.assertEqual((done.returncode, done.stderr), (-signal.SIGINT, b""))
 
 
 class OrphanTests(unittest.SynchronousTestCase):

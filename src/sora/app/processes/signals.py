@@ -33,8 +33,10 @@ class SignalHandlers(Service):
         self._is_stopping = False
 
     def startService(self) -> None:
-        """Install the handlers once the reactor runs, because it installs its own at its start."""
+        """Install the handlers now, and again once the reactor runs, because it installs its own at its start."""
         super().startService()  # type: ignore[no-untyped-call]
+        # A `KeyboardInterrupt` would end only the coroutine that starts the server, and the process would stay.
+        self._install_handlers()
         self._reactor.callWhenRunning(self._install_handlers)
 
     def _install_handlers(self) -> None:
