@@ -46,6 +46,24 @@ class TeamOperationTests(TeamTestCase):
         self.call_ok("PATCH", f"/teams/{TEAM}", {"removed_members": [GROUP]})
         self.assertEqual((self.list_folders(BOB), self.ask_sender_map(TEAM)), (set(), f"{TEAM},{ANN}"))
 
+    def convert_account_with(self, mailbox: NewMailbox) -> dict[str, str | None]:
+        """Turn Bob's account into a team after he has created a mailbox, and return the special uses by name."""
+        self.successResultOf(self.store.mailboxes.create(self.ids[BOB], mailbox))
+        self.call_ok("POST", "/teams", {"email": BOB, "members": [ANN], "existing": True})
+        listing = self.successResultOf(self.store.mailboxes.read_listing(self.ids[BOB]))
+        return {row.name: row.special_use for row in listing.mailboxes if row.name != "INBOX"}
+
+    def test_account_that_becomes_a_team_gets_its_missing_sent_mailbox(self) -> None:
+        self.assertEqual(self.convert_account_with(NewMailbox("Offers")), {"Offers": None, "Sent": "\\Sent"})
+
+    def test_account_that_becomes_a_team_uses_its_plain_mailbox_named_sent(self) -> None:
+        self.assertEqual(self.convert_account_with(NewMailbox("Sent")), {"Sent": "\\Sent"})
+
+    def test_account_that_becomes_a_team_keeps_its_sent_mailbox_with_another_name(self) -> None:
+        self.assertEqual(
+            self.convert_account_with(NewMailbox("Gesendet", special_use="\\Sent")), {"Gesendet": "\\Sent"}
+        )
+
     def test_teams_are_listed_in_pages(self) -> None:
         for address in ("info@example.org", TEAM):
             self.call_ok("POST", "/teams", {"email": address})
