@@ -146,9 +146,13 @@ class JmapTests(unittest.SynchronousTestCase):
         100, some.text(max_size=60) | some.text("sABCDEFGHIJabcdefghij0123456789_-", max_size=60).map("s".__add__)
     )
     def test_arbitrary_text_can_be_parsed_as_a_jmap_state_or_blob_id_without_an_exception(self, text: str) -> None:
-        read_email_state(text)
-        read_mailbox_state(text)
-        read_blob_id(text)
+        if (ranges := read_email_state(text)) is not None:
+            self.assertEqual(read_email_state(write_email_state(ranges)), ranges)
+        if (mailboxes := read_mailbox_state(text)) is not None:
+            self.assertEqual(read_mailbox_state(write_mailbox_state(mailboxes)), mailboxes)
+        self.assertIsNone(read_email_state(text, b"a key that has not signed it"))
+        if read_blob_id(text) is not None:
+            self.assertRegex(text, r"\A[A-Za-z0-9_-]+\Z")
 
     @check_property(100, JSON)
     def test_random_jmap_keywords_are_either_lowercased_or_refused_with_a_value_error(self, value: Any) -> None:

@@ -108,6 +108,8 @@ class KubernetesTests(unittest.SynchronousTestCase):
             raise unittest.SkipTest("kubernetes-validate is not installed") from None
         for one in self.objects:
             validation.validate(one, validation.latest_version(), strict=True)
+        with self.assertRaises(validation.ValidationError):
+            validation.validate({**self.objects[0], "misspelt": 1}, validation.latest_version(), strict=True)
 
 
 class ImageTests(unittest.SynchronousTestCase):

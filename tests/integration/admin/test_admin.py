@@ -140,10 +140,11 @@ class AdminTests(AdminCase):
         await self.admin("migrate", "force", str(version))
         await self.admin("migrate", "force", "1", code=1)
         await self.admin("migrate", "down", code=1)
+        self.assertEqual(json.loads(await self.admin("migrate", "version", "--json"))["version"], version)
 
     async def test_admin_command_exits_with_tempfail_if_the_database_is_unreachable(self) -> None:
         self.config.write_text('[database]\nhosts = ["127.0.0.1"]\nport = 1\nconnect_timeout = "1s"\n')
-        await self.admin("accounts", "list", code=75)
+        self.assertEqual(await self.admin("accounts", "list", code=75), "")
 
     @long_test
     async def test_cli_can_set_and_show_and_clear_quotas(self) -> None:

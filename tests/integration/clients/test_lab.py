@@ -24,7 +24,7 @@ class RestartTests(unittest.SynchronousTestCase):
         account = lab.account()
         oracle.deliver(lab, account, corpus.messages(7))
         oracle.expunge(lab, account, [2, 3])
-        lab.admin("check", "--config", str(lab.config))
+        self.assertIn("nothing is wrong", lab.admin("check", "--config", str(lab.config)))
 
     @long_test
     def test_server_restart_leaves_delivered_and_appended_messages_unchanged(self) -> None:

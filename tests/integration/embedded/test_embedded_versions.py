@@ -121,9 +121,9 @@ class ProgramsTests(StateTests):
 
     @long_test
     def test_embedded_postgres_binaries_survive_package_upgrades(self) -> Any:
-        return run(self._copy())
+        return run(self._check_package_upgrade())
 
-    async def _copy(self) -> None:
+    async def _check_package_upgrade(self) -> None:
         package = self.package(self.base / "site")
         server = self.server(binaries=package)
         at = await server.start()

@@ -510,6 +510,7 @@ class FeedTests(StoreTests):
             self.store.feed.subscribe(MailboxId(mailbox), record_event)
         self.sql("SELECT announce(array_agg(n), array_agg(9000000000000000000)) FROM generate_series(1, 400) AS n")
         await done
+        self.assertEqual(heard, set(range(1, 401)))
 
     async def test_burst_of_change_notifications_is_throttled_without_losing_any(self) -> None:
         heard: list[int] = []

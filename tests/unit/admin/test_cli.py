@@ -402,7 +402,7 @@ class CheckTests(CliTestCase):
         self.config.write_text(f'[storage.sealing.keys]\nk = "{"00" * 32}"\n')
         self.put("a", b"body and seal")
         self.install_bodies(self.body(1, "a"))
-        self.run_ok("check", "--config", str(self.config))
+        self.assertIn("1 bodies, 1 objects: nothing is wrong", self.run_ok("check", "--config", str(self.config)))
 
     def fail_reads(self, key: str, error: Exception) -> None:
         get = self.storage.objects.get

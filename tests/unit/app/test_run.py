@@ -5,6 +5,7 @@ import socket
 import tempfile
 from pathlib import Path
 
+from twisted.logger import capturedLogs
 from twisted.trial import unittest
 
 from sora.app.run import SOCKET_VARIABLE, make_service, notify_ready
@@ -41,10 +42,12 @@ class NoticeTests(unittest.SynchronousTestCase):
             self.assertEqual(self.receive_notification(f"\0{path}", f"@{path}"), b"READY=1")
 
     def test_missing_or_unusable_systemd_notify_socket_is_ignored(self) -> None:
-        for environment in (
-            {},
-            {SOCKET_VARIABLE: ""},
-            {SOCKET_VARIABLE: "vsock:2:1"},
-            {SOCKET_VARIABLE: "/nowhere/notify"},
+        for environment, expected in (
+            ({}, []),
+            ({SOCKET_VARIABLE: ""}, []),
+            ({SOCKET_VARIABLE: "vsock:2:1"}, []),
+            ({SOCKET_VARIABLE: "/nowhere/notify"}, ["manager-unreached"]),
         ):
-            notify_ready(environment)
+            with capturedLogs() as events:
+                notify_ready(environment)
+            self.assertEqual([event.get("event") for event in events], expected)

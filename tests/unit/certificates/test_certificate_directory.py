@@ -45,8 +45,9 @@ class MirrorTests(unittest.TestCase):
     async def test_node_does_not_download_an_unchanged_certificate_again(self) -> None:
         await self.store_certificate("first\n")
         await self.mirror.copy_new_certificates()
-        self.objects.is_unavailable = True
+        self.patch(self.vault, "get", lambda key: self.fail(f"{key} is downloaded again"))
         await self.mirror.copy_new_certificates()
+        self.assertIn("first", make_pair_path(self.folder, NAME).read_text())
 
     async def test_node_keeps_the_old_certificate_if_the_new_one_is_missing_from_the_object_store(self) -> None:
         await self.store_certificate("first\n")

@@ -36,6 +36,6 @@ class EnvelopeTests(unittest.SynchronousTestCase):
     @given(some.text(), some.binary(max_size=2_000))
     def test_imap_envelope_built_from_a_random_header_can_be_parsed_back(self, subject: str, octets: bytes) -> None:
         for field in (b"Subject", b"From", b"To", b"Message-ID"):
-            envelope.parse_envelope(
-                make_description(b"%b: %b\r\nCc: " % (field, subject.encode("utf-8", "replace")) + octets).envelope
-            )
+            header = b"%b: %b\r\nCc: %b" % (field, subject.encode("utf-8", "replace"), octets)
+            found = envelope.parse_envelope(make_description(b"In-Reply-To: <0@example.com>\r\n" + header).envelope)
+            self.assertEqual(found.in_reply_to, "0@example.com", "the envelope has this field after the random ones")

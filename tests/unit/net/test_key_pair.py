@@ -67,8 +67,8 @@ class KeyPairTests(SynchronousTestCase):
 
     def test_certificate_and_key_may_be_one_file(self) -> None:
         for content in (LEAF.pem + LEAF.private(), LEAF.private(PrivateFormat.TraditionalOpenSSL) + LEAF.pem):
-            both = self.file("both.pem", b"Bag Attributes\n    friendlyName: mail\n" + content)
-            ServerCertificates(both, both).ssl_context()
+            both = self.file("both.pem", b"Bag Attributes\n    friendlyName: mail\n" + content + MIDDLE.pem)
+            self.assertEqual(self.sent(ServerCertificates(both, both)), [LEAF.certificate])
 
     def test_pem_files_with_crlf_line_ends_are_accepted(self) -> None:
         for parts in ((LEAF, MIDDLE), (MIDDLE, LEAF)):

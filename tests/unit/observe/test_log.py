@@ -164,6 +164,7 @@ class OutputTests(LogTests):
         self.assertEqual(self.line("hello"), "")
         self.assertRegex(stream.getvalue(), r"^\S+ info  hello\n$")
 
-    def test_logging_without_stderr_does_not_raise(self) -> None:
+    def test_warning_without_stderr_is_still_kept_in_memory(self) -> None:
         self.patch(sys, "stderr", None)
-        Logger(observer=log.observer()).info("hello")
+        Logger(observer=log.observer()).warn("nobody reads this")
+        self.assertEqual(log.recent_trouble.pop().message, "nobody reads this")

@@ -72,6 +72,8 @@ class NotifyParseTests(unittest.SynchronousTestCase):
         for text in (" ".join(words), "".join(words), "SET (" + " ".join(words)):
             for name in ("NOTIFY", "LANGUAGE", "COMPRESS"):
                 try:
-                    read(name, text)
-                except SoraError:
-                    continue
+                    command = read(name, text)
+                except SoraError as error:
+                    self.assertRegex(str(error), r"\A[ -~]+\Z", "the reason must fit into a response line")
+                else:
+                    self.assertEqual(type(command).__name__, f"{name.title()}Command")

@@ -260,6 +260,10 @@ class ConstantWorkTests(unittest.SynchronousTestCase):
         self.assertEqual(passwords.verify_evenly(b"two", hashes, COST), 1)
         self.assertIs(passwords.verify_evenly(b"three", hashes, COST), None)
 
-    def test_dummy_hash_check_for_unknown_users_does_not_crash_on_unusual_passwords(self) -> None:
+    def test_dummy_hash_check_for_unknown_users_computes_a_hash_also_of_unusual_passwords(self) -> None:
+        hashes: list[bytes] = []
+        hashpw = bcrypt.hashpw
+        self.patch(bcrypt, "hashpw", lambda password, salt: hashes.append(hashpw(password, salt)))
         for password in (b"", b"\0", b"x" * 500):
             passwords.dummy_verify(password, COST)
+        self.assertEqual([hash[:7] for hash in hashes], [b"$2b$%02d$" % COST] * 3)

@@ -79,8 +79,9 @@ class DeflateTests(unittest.SynchronousTestCase):
         stream = zlib.compressobj(9, zlib.DEFLATED, -15)
         unpacker = InflateUnpacker(free=0)
         for number in range(2_000):
-            unpacker.add(stream.compress(b"%d %b" % (number * 7919, line)) + stream.flush(zlib.Z_SYNC_FLUSH))
-            take_all(unpacker)
+            sent = b"%d %b" % (number * 7919, line)
+            unpacker.add(stream.compress(sent) + stream.flush(zlib.Z_SYNC_FLUSH))
+            self.assertEqual(take_all(unpacker), sent)
 
     def test_compression_of_an_imap_session_uses_less_than_90_kib_of_memory(self) -> None:
         line = b"* 1 FETCH (FLAGS (\\Seen) UID 1234 RFC822.SIZE 5678)\r\n"

@@ -1,1 +1,0 @@
-"""Tests of object labels: limited in size, ASCII, and decodable."""
