@@ -1,4 +1,4 @@
-"""Measures how the cost of a call grows with its input. Costs are CPU times, which depend little on other programs."""
+"""Measures how the cost of a call grows with its input: CPU time for the search, counted work for tests."""
 
 import functools
 import gc
@@ -12,6 +12,7 @@ import attrs
 from tests.cost.choices import RecordedChoices
 from tests.cost.confinement import AccessForbidden, CallTimeout, confine
 from tests.cost.hostile_text import HostileText
+from tests.cost.work import IS_BENCHMARK, CopyCounter
 
 SIZE: Final = 1_500
 """Characters of the smallest text."""
@@ -28,6 +29,10 @@ _SECONDS_MAX: Final = 1.0
 _EXPENSIVE_SECONDS: Final = 0.05
 """The cost from which on one measurement is enough, because other programs disturb it little."""
 _REPETITIONS: Final = 4
+_COUNTED_SIZE: Final = 600
+"""Characters of the smaller text if the work is counted."""
+_NEGLIGIBLE_OCTETS: Final = 100_000
+"""Room for buffers that grow in steps."""
 
 
 @attrs.frozen
@@ -112,8 +117,31 @@ def find_growth(prepare: PrepareCall, numbers: list[float], seconds: float | Non
     return Growth(sizes, tuple(costs))
 
 
-def measure_growth(function: Callable[[str], Any], text: HostileText) -> Growth | None:
-    """Return the costs of a function if they grow faster than a text, otherwise None. This is for unit tests."""
+def count_growth(function: Callable[[str], Any], text: HostileText, **options: str) -> str | None:
+    """Describe a function's lines or copied octets if they grow faster than a text. `options` are the counter's."""
+    small, large = CopyCounter(**options), CopyCounter(**options)
+    # The first call may import modules and compile expressions.
+    function(text.of_size(_COUNTED_SIZE // 2))
+    for counter, size in ((small, _COUNTED_SIZE), (large, _COUNTED_SIZE * FACTOR)):
+        argument = text.of_size(size)
+        clear_caches()
+        with counter:
+            function(argument)
+    if large.lines > _GROWTH_MAX * small.lines:
+        return f"{small.lines:,} lines grow to {large.lines:,}"
+    # Each search of an expression allocates a kilobyte, which would hide the copies behind a larger ratio.
+    if large.octets > (FACTOR + 1) * small.octets + _NEGLIGIBLE_OCTETS:
+        return f"{small.octets:,} copied octets grow to {large.octets:,}"
+    return None
+
+
+def measure_growth(function: Callable[[str], Any], text: HostileText) -> Growth | str | None:
+    """Return the costs of a function if they grow faster than a text, otherwise None.
+
+    This is for unit tests: it counts the work, and measures CPU time only in a benchmark (`work.py`).
+    """
+    if not IS_BENCHMARK:
+        return count_growth(function, text)
 
     def prepare(_: RecordedChoices, size: int) -> PreparedCall:
         argument = text.of_size(size)

@@ -58,6 +58,7 @@ class CostlyAccount(JmapTestCase):
 
     def setUp(self) -> None:
         super().setUp()
+        self.read_time: Callable[[], float] = time.thread_time
         self._excluded_time = 0.0
         self.jmap = attrs.evolve(self.jmap, background=self._run_apart, run_parsing=self._run_by_size)
         for number in range(self.mailbox_count):
@@ -178,11 +179,11 @@ class CostlyAccount(JmapTestCase):
         return aio.sleep(self.clock, 0).addCallback(lambda _: self._exclude_time(function, *arguments))
 
     def _exclude_time(self, function: Callable[..., Any], /, *arguments: Any, **named: Any) -> Any:
-        began = time.thread_time()
+        began = self.read_time()
         try:
             return function(*arguments, **named)
         finally:
-            self._excluded_time += time.thread_time() - began
+            self._excluded_time += self.read_time() - began
 
     def _run_by_size(self, function: Callable[..., Any], data: bytes, /, *arguments: Any) -> "Deferred[Any]":
         if len(data) > PARSED_INLINE_MAX or is_intricate(data):
@@ -197,17 +198,17 @@ class CostlyAccount(JmapTestCase):
         octets = request("POST", "/jmap/api", body.encode(), key=None, headers=headers)
         protocol, _ = self.connect()
         clock: Any = self.clock
-        start, started_at = time.thread_time(), clock.rightNow
+        start, started_at = self.read_time(), clock.rightNow
         # The server's clock follows the CPU time, so that it pauses as it really does.
-        clock.seconds = lambda: started_at + time.thread_time() - start
+        clock.seconds = lambda: started_at + self.read_time() - start
         turns = []
         step: Callable[[], Any] | None = partial(protocol.dataReceived, octets)
         gc.freeze()
         while step is not None:
-            began, self._excluded_time = time.thread_time(), 0.0
+            began, self._excluded_time = self.read_time(), 0.0
             step()
-            turns.append(time.thread_time() - began - self._excluded_time)
-            if sum(turns) > _WATCHED_TIME or time.thread_time() - start > 3 * _WATCHED_TIME:
+            turns.append(self.read_time() - began - self._excluded_time)
+            if sum(turns) > _WATCHED_TIME or self.read_time() - start > 3 * _WATCHED_TIME:
                 break
             step = self._take_due_call()
         gc.unfreeze()

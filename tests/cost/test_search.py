@@ -1,41 +1,49 @@
-"""A short search for inputs that cost more than their size allows."""
+"""The searches for inputs that cost more than their size allows, and the counting of work."""
 
 import random
 import subprocess
 import sys
+from collections.abc import Callable
 
 from twisted.trial import unittest
 
+from sora.core.text import squeeze_spaces
 from sora.servers.jmap.calls import budget
 from sora.servers.jmap.table import METHODS
+from tests.cost import growth
+from tests.cost.__main__ import list_benchmarks
 from tests.cost.entry_points import find_entry_points
 from tests.cost.expressions import find_expressions
 from tests.cost.grammar import ROOT
-from tests.cost.growth import measure_growth
 from tests.cost.hostile_text import HostileText
-from tests.cost.jmap_requests import CostlyAccount
+from tests.cost.jmap_requests import TURN_MAX, Call, CostlyAccount
 from tests.cost.purity import find_outside_access
+from tests.cost.work import IS_BENCHMARK, LineCounter, limit_work
 from tests.long import long_test
 
 SEED = 1
-ROUNDS = 1
+LINE_SECONDS = 1e-6
+"""The time by which each line of sora advances the clock of a JMAP request."""
 
 
 class SearchTests(unittest.SynchronousTestCase):
-    """The search is the same each time."""
+    """The search works. Its findings depend on CPU time, so they are left to `make faults`."""
 
-    def assert_no_findings(self, *names: str) -> None:
-        """Search the functions whose names begin with one of `names`, or all."""
-        command = [sys.executable, "-m", "tests.cost", "--seed", str(SEED), "--rounds", str(ROUNDS), "--minutes", "5"]
-        result = subprocess.run([*command, *names], cwd=ROOT, capture_output=True, text=True, check=False)
-        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
-
-    def test_short_fuzzing_run_finds_no_superlinear_running_time_in_lmtp_and_the_imap_framer(self) -> None:
-        self.assert_no_findings("sora.protocols.lmtp", "sora.protocols.imap.framer")
+    def test_short_fuzzing_run_tries_cases_in_lmtp_and_the_imap_framer(self) -> None:
+        names = ("sora.protocols.lmtp", "sora.protocols.imap.framer")
+        command = [sys.executable, "-m", "tests.cost", "--seed", str(SEED), "--rounds", "1", *names]
+        result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+        self.assertRegex(result.stdout, r"(?ms)\A([1-9]\d*) functions.*^\1 cases in 1 rounds", result.stderr)
 
     @long_test
-    def test_short_fuzzing_run_finds_no_function_with_superlinear_running_time(self) -> None:
-        self.assert_no_findings()
+    def test_performance_fuzzer_can_call_every_module_that_takes_octets(self) -> None:
+        program = (
+            "from tests.cost import confinement, search; confinement.install(); print(search.CostSearch(1).problems)"
+        )
+        self.assertEqual(subprocess.check_output([sys.executable, "-c", program], cwd=ROOT, text=True), "[]\n")
+
+    def test_benchmarks_include_the_tests_that_limit_work_or_growth(self) -> None:
+        self.assertLessEqual({"tests.unit.mime.test_hostile", "tests.unit.mime.test_dates"}, set(list_benchmarks()))
 
 
 class JmapRequestTests(CostlyAccount):
@@ -44,10 +52,19 @@ class JmapRequestTests(CostlyAccount):
     mailbox_count = 5
     doublings = 8
 
+    def measure_turn(self, *calls: Call) -> float:
+        """Return the longest turn of a request, by a clock that counts lines except in a benchmark."""
+        if IS_BENCHMARK:
+            return super().measure_turn(*calls)
+        with LineCounter() as counter:
+            self.read_time = lambda: counter.lines * LINE_SECONDS
+            return super().measure_turn(*calls)
+
     def test_performance_fuzzer_generates_calls_for_every_jmap_method(self) -> None:
         chance = random.Random(SEED)
         self.assertEqual({name for name, _ in self.list_calls(chance)}, set(METHODS))
 
+    @long_test
     def test_jmap_request_with_many_repeated_filters_or_ids_does_not_block_the_reactor(self) -> None:
         for name, arguments in (
             ("Email/query", {"filter": self.values["filter"][1]}),
@@ -56,10 +73,11 @@ class JmapRequestTests(CostlyAccount):
         ):
             self.assertIsNone(self.find_long_turn((name, {"accountId": self.account_id, **arguments})), name)
 
+    @long_test
     def test_performance_fuzzer_reports_a_jmap_method_that_blocks_the_event_loop(self) -> None:
         self.patch(budget, "TURN_TIME_MAX", 100.0)
         call = ("Email/query", {"accountId": self.account_id, "filter": self.values["filter"][1]})
-        self.assertIsNotNone(self.find_long_turn(call, 0.02))
+        self.assertIsNotNone(self.find_long_turn(call, 0.02 if IS_BENCHMARK else TURN_MAX))
 
 
 class SubjectTests(unittest.SynchronousTestCase):
@@ -92,10 +110,19 @@ class GrowthTests(unittest.SynchronousTestCase):
     """The difference between linear and quadratic work."""
 
     def test_performance_fuzzer_reports_quadratic_but_not_linear_running_time(self) -> None:
-        text = HostileText("", ("ab",), "")
-        # The first measurement of a case is taken only once, so a busy machine can hide a finding.
-        attempts = (
-            measure_growth(lambda text: [text.count("ba", at) for at in range(len(text))], text) for _ in range(10)
-        )
-        self.assertTrue(any(attempts))
-        self.assertIsNone(measure_growth(lambda text: [text.count("b", at, at + 9) for at in range(len(text))], text))
+        for power in (1, 2):
+            self.patch(growth, "measure_seconds", lambda prepare, numbers, size, power=power: size**power * 1e-6)
+            found = growth.find_growth(lambda *_: growth.PreparedCall(list, ()), [])
+            self.assertEqual(found is not None, power == 2)
+
+    def test_counting_reports_nested_loops_and_repeated_copies_but_not_linear_work(self) -> None:
+        def count(function: Callable[[str], object]) -> str | None:
+            return growth.count_growth(function, HostileText("", ("ab",), ""), source=__file__)
+
+        self.assertIn("lines", count(lambda text: [0 for _ in text[::100] for _ in text[::100]]))
+        self.assertIn("copied", count(lambda text: [len(text[at:]) for at in range(len(text))]))
+        self.assertIsNone(count(lambda text: [len(text[at : at + 9]) for at in range(len(text))]))
+
+    def test_work_beyond_its_limit_fails(self) -> None:
+        with self.assertRaises(AssertionError), limit_work(lines=0, seconds=0.0):
+            squeeze_spaces("a  b")

@@ -12,7 +12,7 @@ from sora.mail.reading.body_reader import CachedBodyReader
 from sora.mail.reading.message_reader import MessageReader
 from sora.protocols.imap.framer import ImapCommandLine, ImapFramer
 from sora.protocols.lmtp.commands import LmtpCommandRefused, parse_command
-from tests.cpu_time import read_cpu_time
+from tests.cost.work import limit_work
 from tests.dialogs.world import MemoryDialogServer, TcpDialogServer
 from tests.integration.database import DatabaseTests
 from tests.property import bytes_kept
@@ -20,7 +20,7 @@ from tests.property.imap_client import ImapClient
 from tests.unit.protocols.imap.command_parser import parse as parse_imap
 
 CPU_TIME_MAX = 1.0
-"""Seconds of processor time that a hostile request may cost in a test."""
+"""Seconds of processor time that a hostile request may cost in a benchmark."""
 NEEDLES = (
     (b"(a+)+$", b"* SEARCH 1"),
     (b".*", b"* SEARCH 1"),
@@ -196,9 +196,8 @@ class ImapServerTests(unittest.TestCase):
             b"ENABLE " + many,
             b"ID (" + b" ".join([b'"a" "b"'] * 31) + b")",
         ):
-            begun = read_cpu_time()
-            *_, answer = await client.command(place)
-            self.assertLess(read_cpu_time() - begun, CPU_TIME_MAX)
+            with limit_work(place[:60], lines=80_000, seconds=CPU_TIME_MAX):
+                *_, answer = await client.command(place)
             self.assertTrue(answer.startswith(b"NO [LIMIT] "), (place[:60], answer))
             await client.ok(b"NOOP")
         self.assertEqual((await client.ok(b'LIST "" *'))[0].count(b"INBOX"), 1)
@@ -233,10 +232,9 @@ async def search_for_needles(test: unittest.TestCase, client: ImapClient) -> Non
     await bytes_kept.append(client, b"Subject: (a+)+$ .* [x]\r\n\r\n" + b"a" * 60_000 + b"!\r\n")
     await bytes_kept.append(client, b"Subject: none\r\n\r\nnothing\r\n")
     for needle, found in NEEDLES:
-        begun = read_cpu_time()
-        answer = await client.ok(b"SEARCH TEXT {%d+}\r\n%b" % (len(needle), needle))
-        test.assertEqual(answer[:1], [found], needle[:20])
-        test.assertLess(read_cpu_time() - begun, CPU_TIME_MAX)
+        with limit_work(needle[:20], lines=20_000, seconds=CPU_TIME_MAX):
+            answer = await client.ok(b"SEARCH TEXT {%d+}\r\n%b" % (len(needle), needle))
+            test.assertEqual(answer[:1], [found], needle[:20])
 
 
 class HostileLineTests(unittest.SynchronousTestCase):
@@ -253,10 +251,8 @@ class HostileLineTests(unittest.SynchronousTestCase):
                 b"LHLO %b\1",
                 b"RCPT TO:<a@b> %b\1",
             ):
-                begun = read_cpu_time()
-                with contextlib.suppress(LmtpCommandRefused):
+                with limit_work((line, piece), lines=200, seconds=0.25), contextlib.suppress(LmtpCommandRefused):
                     parse_command(line % path)
-                self.assertLess(read_cpu_time() - begun, 0.25, (line, piece))
 
     # Covers L6 of docs/develop/test-cases.md.
     def test_imap_parser_handles_pathological_arguments_quickly(self) -> None:
@@ -272,9 +268,8 @@ class HostileLineTests(unittest.SynchronousTestCase):
             ):
                 one = ImapFramer()
                 one.authenticated = True
-                begun = read_cpu_time()
-                for event in one.feed(b"a " + start + rest + b"\r\n"):
-                    if isinstance(event, ImapCommandLine):
-                        with contextlib.suppress(SoraError):
-                            parse_imap(event)
-                self.assertLess(read_cpu_time() - begun, 0.5, (start, piece))
+                with limit_work((start, piece), lines=1_000, seconds=0.5):
+                    for event in one.feed(b"a " + start + rest + b"\r\n"):
+                        if isinstance(event, ImapCommandLine):
+                            with contextlib.suppress(SoraError):
+                                parse_imap(event)

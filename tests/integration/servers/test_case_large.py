@@ -6,15 +6,17 @@ import socket
 
 from twisted.internet.threads import deferToThread
 
+from sora.core import limits
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
+from tests.cost.work import IS_BENCHMARK
 from tests.integration.serving import HOST, PASSWORD, PASSWORD_HASH, RunningServer, ServiceTests
-from tests.integration.turns import TurnTimer
+from tests.integration.turns import TurnMeter
 from tests.long import long_test
 
 MESSAGES = int(os.environ.get("SORA_LARGE_MESSAGES", "50000"))
-TURN_MAX = 0.05
-"""Seconds of processor time that a turn of the reactor may take."""
-ATTEMPTS = 3
+TURN_MAX = 0.05 if IS_BENCHMARK else 20_000
+"""Seconds of processor time, or lines of sora, that a turn of the reactor may take."""
+ATTEMPTS = 3 if IS_BENCHMARK else 1
 """The host of a virtual machine sometimes stops it for 100 ms, which counts as processor time. A command that blocks
 does so in each attempt."""
 ADD_BODY = """
@@ -81,18 +83,21 @@ class LargeMailboxTests(ServiceTests):
     # Covers L12 of docs/develop/test-cases.md.
     @long_test
     async def test_imap_commands_on_a_huge_mailbox_do_not_block_the_event_loop(self) -> None:
+        if not IS_BENCHMARK:
+            # Commands pause wherever they look at the clock, so that a faster machine has the same turns.
+            self.patch(limits, "TURN_TIME_MAX", -1.0)
         self.load_rows(ADD_BODY)
         _, answers = await self.serve()
         shortest = dict.fromkeys(COMMANDS, math.inf)
         for attempt in range(ATTEMPTS):
             longest = await self.measure_commands(answers, f"large{attempt}@example.org")
-            shortest = {command: min(seconds, longest[command]) for command, seconds in shortest.items()}
+            shortest = {command: min(work, longest[command]) for command, work in shortest.items()}
             if max(shortest.values()) <= TURN_MAX:
                 break
         if "SORA_LARGE_MESSAGES" in os.environ:
-            for command, seconds in shortest.items():
-                print(f"{command:45} {seconds * 1000:7.1f} ms")  # noqa: T201
-        self.assertEqual({command for command, seconds in shortest.items() if seconds > TURN_MAX}, set(), shortest)
+            for command, work in shortest.items():
+                print(f"{command:45}", f"{work * 1000:7.1f} ms" if IS_BENCHMARK else f"{work:9,} lines")  # noqa: T201
+        self.assertEqual({command for command, work in shortest.items() if work > TURN_MAX}, set(), shortest)
 
     async def measure_commands(self, answers: RunningServer, address: str) -> dict[str, float]:
         """Run the commands in a new account, check their results, and return the longest turn of each."""
@@ -100,7 +105,7 @@ class LargeMailboxTests(ServiceTests):
         self.load_rows(FILL, {"count": MESSAGES, "account": account})
         client = await deferToThread(Client, answers, address)
         self.addCleanup(client.socket.close)
-        turns = TurnTimer()
+        turns = TurnMeter()
         turns.start()
         longest = dict.fromkeys(COMMANDS, 0.0)
         responses = {}

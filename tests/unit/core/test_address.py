@@ -4,7 +4,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from sora.core.address import ADDRESS_MAX, _parse_recipient_cached, parse_account_address, parse_recipient
 from sora.core.errors import AddressInvalid
-from tests.cpu_time import read_cpu_time
+from tests.cost.work import limit_work
 
 
 class SpellingTests(SynchronousTestCase):
@@ -95,10 +95,9 @@ class CostTests(SynchronousTestCase):
             "@" * 4_000,
             "ü" * 4_000,
         ):
-            began = read_cpu_time()
-            for one in (text + "@b.c", "a@" + text, text):
-                try:
-                    parse_account_address(one)
-                except AddressInvalid:
-                    continue
-            self.assertLess(read_cpu_time() - began, 0.1, text[:10])
+            with limit_work(text[:10], lines=10_000, seconds=0.1):
+                for one in (text + "@b.c", "a@" + text, text):
+                    try:
+                        parse_account_address(one)
+                    except AddressInvalid:
+                        continue

@@ -17,7 +17,7 @@ from sora.core.text import (
     squeeze_spaces,
 )
 from sora.mime.describe import make_description
-from tests.cpu_time import read_cpu_time
+from tests.cost.work import limit_work
 
 FOUND_BY_READERS = {
     "Arabic": [("مُحَمَّد", "محمد"), ("أحمد", "احمد"), ("مـــرحبا", "مرحبا"), ("مدرسة", "مدرسه"), ("٢٠٢٤", "2024")],
@@ -119,19 +119,19 @@ class SpacedTests(unittest.SynchronousTestCase):
             self.assertEqual(squeeze_spaces(expected), expected)
 
     def test_collapsing_a_megabyte_of_spaces_is_fast(self) -> None:
-        begin = read_cpu_time()
-        for text in (" " * 1_000_000 + "x", " \t" * 500_000, "a \t" * 300_000, "\t a" * 300_000):
-            squeeze_spaces(text)
-        self.assertLess(read_cpu_time() - begin, 2.0)
+        with limit_work(lines=100, seconds=2.0):
+            self.assertEqual(squeeze_spaces(" " * 1_000_000 + "x"), " x")
+            self.assertEqual(squeeze_spaces(" \t" * 500_000), " ")
+            self.assertEqual(len(squeeze_spaces("a \t" * 300_000)), 600_000)
+            self.assertEqual(len(squeeze_spaces("\t a" * 300_000)), 600_000)
 
 
 class LongRunTests(unittest.TestCase):
     def test_long_runs_of_marks_are_folded_in_linear_time(self) -> None:
         # Invisible characters keep the marks of the third text apart until it is folded for a reader.
         for first, second in ("\u0315\u0316", ("\u0315\uff9e", ""), ("\u0f74\u200b", "\u0f71\u200b")):
-            began = read_cpu_time()
-            folded = fold_for_reader(fold_text(f"Before a{first * 40_000}{second * 40_000} behind"))
-            self.assertLess(read_cpu_time() - began, 1.0)
+            with limit_work(lines=50_000, seconds=1.0):
+                folded = fold_for_reader(fold_text(f"Before a{first * 40_000}{second * 40_000} behind"))
             self.assertEqual((folded[:8], folded[-7:]), ("before a", " behind"))
 
     def test_dividing_runs_keeps_signs_and_ordinary_marks(self) -> None:

@@ -10,11 +10,15 @@ from sora.mime.describe import make_description
 from sora.mime.description import BodyDescription
 from sora.mime.parse import parse_message
 from sora.mime.structure import STRUCTURE_MAX
-from tests.cpu_time import read_cpu_time
+from tests.cost.work import IS_BENCHMARK, limit_work
+from tests.long import long_test
 from tests.unit.mime.grammar import check_body, check_envelope
 
 MIXED = b"Content-Type: multipart/mixed; boundary=b\r\n\r\n"
 SECONDS_MAX = 2.0
+LINES_MAX = 500_000
+SCALE = 20 if IS_BENCHMARK else 1
+"""A factor for the inputs that reach no limit of the parser."""
 FLOOR = 1_000_000
 """The memory that any message may use, in octets; below it the ratio to the size is meaningless."""
 
@@ -26,12 +30,11 @@ def nested(levels: int) -> bytes:
 
 
 class HostileMailTests(unittest.SynchronousTestCase):
-    """Each message must be described within two seconds."""
+    """Each message must be described with limited work."""
 
-    def describe(self, raw: bytes) -> BodyDescription:
-        begin = read_cpu_time()
-        described = make_description(raw)
-        self.assertLess(read_cpu_time() - begin, SECONDS_MAX)
+    def describe(self, raw: bytes, lines: int = LINES_MAX) -> BodyDescription:
+        with limit_work(raw[-40:], lines=lines, seconds=SECONDS_MAX):
+            described = make_description(raw)
         check_envelope(described.envelope)
         check_body(described.structure, extended=True)
         check_body(described.plain_structure, extended=False)
@@ -103,7 +106,7 @@ class HostileMailTests(unittest.SynchronousTestCase):
 
     # Covers L7 of docs/develop/test-cases.md.
     def test_deeply_nested_comments_in_an_address_are_parsed_in_bounded_time(self) -> None:
-        self.describe(b"To: " + b"(" * 1_000_000 + b"\r\n\r\n")
+        self.describe(b"To: " + b"(" * 50_000 * SCALE + b"\r\n\r\n")
 
     # Covers L7 of docs/develop/test-cases.md.
     def test_address_parser_survives_a_backslash_in_an_unclosed_comment(self) -> None:
@@ -124,7 +127,7 @@ class HostileMailTests(unittest.SynchronousTestCase):
     # Covers L7 of docs/develop/test-cases.md.
     def test_subject_with_many_unterminated_encoded_words_is_parsed_in_bounded_time(self) -> None:
         for piece in (b"=?", b"=?u?q?", b"=?utf-8?q?a?= "):
-            self.describe(b"Subject: " + piece * 50_000 + b"\r\n\r\n")
+            self.describe(b"Subject: " + piece * 2_500 * SCALE + b"\r\n\r\n")
 
     # Covers L7 of docs/develop/test-cases.md.
     def test_many_unterminated_message_ids_in_references_are_parsed_in_bounded_time(self) -> None:
@@ -136,11 +139,12 @@ class HostileMailTests(unittest.SynchronousTestCase):
         self.assert_bounded_memory(b"Content-Transfer-Encoding: uuencode\r\n\r\nbegin 644 x\r\n" + b"M\r\n" * 500_000)
 
     # Covers L8 of docs/develop/test-cases.md.
+    @long_test
     def test_bodystructure_stays_bounded_with_many_attached_messages(self) -> None:
         message = b"--b\r\nContent-Type: message/rfc822\r\n\r\nTo: " + b"a," * 1_000 + b"\r\n\r\n"
-        self.describe(MIXED + message * 1_000)
+        self.describe(MIXED + message * 1_000, lines=6_000_000)
 
     # Covers L8 of docs/develop/test-cases.md.
     def test_bodystructure_size_is_bounded_for_parts_with_many_mime_parameters(self) -> None:
         params = b"".join(b";a%d=\xff" % number for number in range(100))
-        self.describe(MIXED + (b"--b\r\nContent-Type: text/plain" + params + b"\r\n\r\n") * 1_000)
+        self.describe(MIXED + (b"--b\r\nContent-Type: text/plain" + params + b"\r\n\r\n") * 1_000, lines=3_000_000)

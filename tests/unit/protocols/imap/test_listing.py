@@ -13,7 +13,7 @@ from sora.protocols.imap.listing import (
     answer_list,
     make_matcher,
 )
-from tests.cpu_time import read_cpu_time
+from tests.cost.work import IS_BENCHMARK, limit_work
 
 NAMES = [
     ListableName("INBOX", subscribed=True),
@@ -62,12 +62,11 @@ class PatternTests(unittest.SynchronousTestCase):
 
     # Covers L5 of docs/develop/test-cases.md.
     def test_imap_list_is_fast_for_a_pattern_with_hundreds_of_wildcards(self) -> None:
-        started = read_cpu_time()
-        for pattern in ("*%" * 512, "*a" * 512, "%a*" * 341, "*" * 1024):
-            match = make_matcher(pattern)
-            for _ in range(20):
-                match("a" * 1000)
-        self.assertLess(read_cpu_time() - started, 1.0)
+        with limit_work(lines=60_000, seconds=1.0):
+            for pattern in ("*%" * 512, "*a" * 512, "%a*" * 341, "*" * 1024):
+                match = make_matcher(pattern)
+                for _ in range(20 if IS_BENCHMARK else 1):
+                    match("a" * 1000)
 
 
 class ListingTests(unittest.SynchronousTestCase):
@@ -128,6 +127,5 @@ class ListingTests(unittest.SynchronousTestCase):
 
     def test_imap_list_of_ten_thousand_mailboxes_is_fast(self) -> None:
         names = [ListableName(f"folder {n}/sub") for n in range(10_000)]
-        started = read_cpu_time()
-        answer_list(listing.ListMailboxesCommand(ListKind.LIST, "", patterns=("%",)), names, ())
-        self.assertLess(read_cpu_time() - started, 0.5)
+        with limit_work(lines=600_000, seconds=0.5):
+            answer_list(listing.ListMailboxesCommand(ListKind.LIST, "", patterns=("%",)), names, ())

@@ -8,6 +8,7 @@ from sora.protocols.pop3.commands import Event, Pop3Framer
 from sora.servers.proxy.stepped_proxy import SteppedFramer
 from tests.cost.growth import measure_growth
 from tests.cost.hostile_text import HostileText
+from tests.cost.work import IS_BENCHMARK
 
 
 def is_pass(event: Event) -> bool:
@@ -38,6 +39,8 @@ class StepwiseTests(SynchronousTestCase):
 
     def test_proxy_parses_many_pipelined_lines_in_linear_time(self) -> None:
         text = HostileText("", ("\n",), "")
+        # Copying shows in the CPU time only with a longer input.
+        copies = 4 if IS_BENCHMARK else 1
         self.assertIsNone(
-            measure_growth(lambda text: SteppedFramer(Pop3Framer().feed, is_pass).feed(text.encode() * 4), text)
+            measure_growth(lambda text: SteppedFramer(Pop3Framer().feed, is_pass).feed(text.encode() * copies), text)
         )
