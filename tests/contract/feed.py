@@ -21,7 +21,7 @@ from sora.storage.interfaces.sessions import NewSession
 from tests.contract.base import ADDRESS, FIRST, HASH, StoreContract
 from tests.contract.mail import new_message
 
-EVENT_TIMEOUT = 10.0
+EVENT_TIMEOUT = 60.0
 
 
 class EventRecorder:

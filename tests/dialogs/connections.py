@@ -15,7 +15,7 @@ from twisted.python.failure import Failure
 
 PEER = IPv4Address("TCP", "127.0.0.1", 40_000)
 HOST = IPv4Address("TCP", "127.0.0.1", 1143)
-READ_TIMEOUT = 10.0
+READ_TIMEOUT = 60.0
 _TURNS = 20
 
 

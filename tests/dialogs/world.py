@@ -353,7 +353,7 @@ def event_runner(scene: ServerSetup) -> EventRunner:
         ),
         scripts=store.scripts,
         background=run_at_once,
-        settings=SieveSection(),
+        settings=SieveSection(max_execution_time=60.0),
         hostname=HOSTNAME,
         verdicts=SpamVerdictReader(),
     )

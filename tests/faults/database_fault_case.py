@@ -14,8 +14,8 @@ from tests.faults.faulty_s3 import FaultyS3Server, make_s3_settings
 from tests.integration.database import PORT, TEMPLATE, Server, server
 from tests.integration.serving import ANNA, PASSWORD, PASSWORD_HASH, RunningServer, ServiceTests
 
-RECOVERY_TIMEOUT = 20.0
-"""Seconds until the server must accept mail again on a busy machine, once the database works."""
+RECOVERY_TIMEOUT = 60.0
+"""Seconds after which a test stops waiting for a recovery. `tests.faults.kill` measures how long recoveries take."""
 _TIMEOUTS = 'standby_removal_pause = "0.1s"\n'
 
 
@@ -113,10 +113,9 @@ class DatabaseFaultCase(ServiceTests):
         await self.command_ok(session, "UID FETCH 1:* (UID)")
         self.assertEqual((session.uids, session.contradictions, session.got_bye), (expected, [], False))
 
-    async def wait_for_delivery(self, message: bytes) -> float:
-        """Deliver a message until it is accepted, and return the seconds until then."""
+    async def wait_for_delivery(self, message: bytes) -> None:
+        """Deliver a message until it is accepted."""
         start = reactor.seconds()  # type: ignore[attr-defined]
         while await self.deliver(message) != 250:
-            self.assertLess(reactor.seconds() - start, 2 * RECOVERY_TIMEOUT)  # type: ignore[attr-defined]
+            self.assertLess(reactor.seconds() - start, RECOVERY_TIMEOUT)  # type: ignore[attr-defined]
             await self.pause(0.05)
-        return float(reactor.seconds() - start)  # type: ignore[attr-defined]

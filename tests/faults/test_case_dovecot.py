@@ -60,7 +60,7 @@ class DovecotTests(AdminCase):
         """Run a command, killing it a little later each time, until it finishes; return the number of runs."""
         for number in range(1, 100):
             words = [sys.executable, "-m", "sora.admin.cli", *arguments, "--config", str(self.config)]
-            done = await deferToThread(_run_until_timeout, words, 2.0 * 1.5**number)
+            done = await deferToThread(_run_until_timeout, words, 0.2 * 1.5**number)
             if done is not None:
                 self.assertEqual(done, code)
                 return number

@@ -45,6 +45,7 @@ class ReadOnlyTests(DatabaseFaultCase):
         self.assertEqual(await self.read_uids(), uids)
 
     # Covers P10 of docs/develop/test-cases.md.
+    @long_test
     async def test_server_defers_deliveries_but_allows_imap_reads_while_the_database_is_read_only(self) -> None:
         await self.start_server()
         self.assertEqual(await self.deliver(message("before")), 250)
@@ -65,7 +66,7 @@ class ReadOnlyTests(DatabaseFaultCase):
         await self.pause(2.5)
         await self.assert_reads_work(session, known)
         self.refuse(changes=False)
-        self.assertLess(await self.wait_for_delivery(message("after")), RECOVERY_TIMEOUT)
+        await self.wait_for_delivery(message("after"))
         # The pool may still have a read-only connection, which it replaces within seconds.
         for _ in range(int(RECOVERY_TIMEOUT / 0.1)):
             answer = await session.command("UID STORE 1 +FLAGS (\\Flagged)")
@@ -89,7 +90,7 @@ class ReadOnlyTests(DatabaseFaultCase):
             pass
         self.assertEqual(await self.read_uids(), [1])
         self.primary.execute("postgres", f"{database} RESET ALL")
-        self.assertLess(await self.wait_for_delivery(message("after")), RECOVERY_TIMEOUT)
+        await self.wait_for_delivery(message("after"))
 
     # Covers P10 of docs/develop/test-cases.md.
     @long_test

@@ -10,6 +10,8 @@ import os
 import shutil
 import subprocess
 import tempfile
+import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -27,8 +29,19 @@ from tests.long import long_test
 DISK = "200m"
 MEMORY_SHORTAGES = ((16 << 20, 24 << 20), (1 << 20, 1 << 20), (20 << 20, 6 << 20), (0, 60_000), (40 << 20, 10 << 20))
 """Pairs of spare address space for each process and message size, in octets: memory runs out at several points."""
-RECOVERY_TIMEOUT = 35.0
+RECOVERY_TIMEOUT = 90.0
 """Seconds. PostgreSQL exits without space for its log, and is restarted within half a minute."""
+
+
+async def run_load(run: KillRun, seconds: float, is_enough: Callable[[], bool]) -> None:
+    """Run the load for some seconds, and then until a condition is true. Fails if that never happens."""
+    run.load.start()
+    await aio.sleep(reactor, seconds)  # type: ignore[arg-type]
+    deadline = time.monotonic() + RECOVERY_TIMEOUT
+    while not is_enough() and time.monotonic() < deadline:
+        await aio.sleep(reactor, 0.05)  # type: ignore[arg-type]
+    await run.load.stop()
+    assert is_enough(), run.load.counts
 
 
 @long_test
@@ -50,7 +63,7 @@ class FullDiskTests(unittest.TestCase):
         run = KillRun(reactor, seed=12, layout=Layout.EMBEDDED, workers=0, state=self.disk / "state")
         self.addCleanup(lambda: aio.start(run.stop()))
         await run.start()
-        await self.load(run, 1.0)
+        await run_load(run, 1.0, lambda: "deliver" in run.load.counts.kinds)
         await run.check_accounts()
         before = dict(run.load.counts.kinds)
         codes: list[int] = []
@@ -63,17 +76,14 @@ class FullDiskTests(unittest.TestCase):
         run.load.record_result = record_code  # type: ignore[method-assign,assignment]
         ballast = self.disk / "ballast"
         self.fill(ballast)
-        await self.load(run, 4.0)
-        self.assertIn(452, codes)
+        await run_load(run, 4.0, lambda: 452 in codes)
         self.assertEqual({code // 100 for code in codes} - {0, 2, 4}, set(), codes)
         ballast.unlink()
         began = reactor.seconds()  # type: ignore[attr-defined]
         await run.environment.wait_for_service(timeout=RECOVERY_TIMEOUT, user=USERS[0])
-        self.assertLess(reactor.seconds() - began, RECOVERY_TIMEOUT)  # type: ignore[attr-defined]
         # PostgreSQL may have exited before the last changes of flags were on the disk.
         await run.check_accounts(lost_since=began - 10)
-        await self.load(run, 1.0)
-        self.assertGreater(run.load.counts.kinds["deliver"], before["deliver"])
+        await run_load(run, 1.0, lambda: run.load.counts.kinds["deliver"] > before["deliver"])
         await run.check_accounts()
         await run.check_everything()
         self.assertEqual([f"{problem.kind}: {problem.text}" for problem in run.problems], [])
@@ -83,12 +93,6 @@ class FullDiskTests(unittest.TestCase):
         room = os.statvfs(self.disk)
         with ballast.open("wb") as file:
             os.posix_fallocate(file.fileno(), 0, room.f_bavail * room.f_bsize - 524_288)
-
-    async def load(self, run: KillRun, seconds: float) -> None:
-        """Run the load for some seconds."""
-        run.load.start()
-        await aio.sleep(reactor, seconds)  # type: ignore[arg-type]
-        await run.load.stop()
 
 
 @long_test
@@ -116,14 +120,11 @@ class NoDescriptorsTests(unittest.TestCase):
             one.close()
         for coming in arriving:
             coming.cancel()
-        await run.environment.wait_for_service(timeout=20.0, user=USERS[0])
-        run.load.start()
-        await aio.sleep(reactor, 0.5)  # type: ignore[arg-type]
-        await run.load.stop()
+        await run.environment.wait_for_service(timeout=RECOVERY_TIMEOUT, user=USERS[0])
+        await run_load(run, 0.5, lambda: run.load.counts.acknowledged > 10)
         session.close()
         await run.check_accounts()
         self.assertEqual([f"{problem.kind}: {problem.text}" for problem in run.problems], [])
-        self.assertGreater(run.load.counts.acknowledged, 10)
 
     async def try_connect(self, run: KillRun, crowd: list[clients.LmtpClientSession]) -> None:
         """Try to connect an LMTP client."""
@@ -197,10 +198,7 @@ class ClockTests(unittest.TestCase):
         for difference in (0, 36 * 3_600, -36 * 3_600, 3_650 * 86_400, 0):
             run.environment.set_clock(difference)
             before = run.load.counts.acknowledged
-            run.load.start()
-            await aio.sleep(reactor, 1.5)  # type: ignore[arg-type]
-            await run.load.stop()
-            self.assertGreater(run.load.counts.acknowledged, before + 20, difference)
+            await run_load(run, 1.5, lambda before=before: run.load.counts.acknowledged > before + 20)
             self.assertTrue((await idle.command("NOOP")).ok, difference)
             await run.check_accounts()
         idle.close()

@@ -35,11 +35,20 @@ class KillTests(unittest.TestCase):
     timeout = 600
 
     def make_run(self, seed: int, *, workers: int = 0) -> KillRun:
-        """Return a run with the timeouts for a busy machine."""
+        """Return a run whose timeouts only end a hang. `make faults` limits the time of recoveries."""
         # Each point must be reached, however slow the machine is.
         self.patch(kill, "_POINT_TIMEOUT", 60.0)
         run = KillRun(reactor, seed=seed, layout=Layout.OWN, workers=workers, check_interval=100)
-        run.timeout_factor = 4.0
+        run.timeout_factor = 12.0
+        wait_for_point = run._wait_for_point
+
+        async def wait_for_load_and_point(plan: KillPlan) -> None:
+            before = run.load.counts.acknowledged
+            while run.load.counts.acknowledged <= before + 4:
+                await aio.sleep(reactor, 0.01)  # type: ignore[arg-type]
+            await wait_for_point(plan)
+
+        self.patch(run, "_wait_for_point", wait_for_load_and_point)
         return run
 
     async def run_kills(self, run: KillRun, plans: list[KillPlan]) -> None:

@@ -13,6 +13,7 @@ from twisted.trial import unittest
 
 from tests.contained import DIRECTORY_PREFIX, clean_up_killed_runs, find_processes, make_locked_directory
 from tests.integration.clients.programs import CHECKOUT
+from tests.long import long_test
 
 CONTAINED = (sys.executable, "-m", "tests.contained")
 
@@ -50,6 +51,7 @@ class ContainedTests(unittest.SynchronousTestCase):
         run.wait(60)
         self.assertEqual((find_processes(directory), list(self.temporary.iterdir())), ([], []))
 
+    @long_test
     def test_interrupted_test_run_kills_a_child_process_that_ignores_sigint_and_sigterm(self) -> None:
         for number in (signal.SIGINT, signal.SIGTERM):
             run, directory = self.start_waiting_run("trap '' INT TERM;")

@@ -52,7 +52,9 @@ os._exit(0)
 
 async def read_files(raw: bytes, **settings: Any) -> tuple[list[str], list[int]]:
     """Return the outcomes, and the parts that contain "mooring"."""
-    reader = AttachmentReader(AttachmentsSection(**settings), run_parsing=run_at_once, run_in_thread=maybeDeferred)
+    reader = AttachmentReader(
+        AttachmentsSection(**{"max_time": 60.0, **settings}), run_parsing=run_at_once, run_in_thread=maybeDeferred
+    )
     read = await reader.read_texts(raw, lambda: succeed(None))
     return [one.name.lower() for one in read.outcomes], list(find_matching_parts(read.texts, ["mooring"]))
 
@@ -113,24 +115,24 @@ class ExtractionTests(unittest.TestCase):
         self.assertEqual(outcome.name, "TOO_SLOW")
 
     def test_a_damaged_page_costs_no_other_its_text(self) -> None:
-        outcome, text, _ = extract_document(make_pdf("mooring", pages=(99, 3)), 10, 2**29, 99)
+        outcome, text, _ = extract_document(make_pdf("mooring", pages=(99, 3)), 60, 2**29, 99)
         self.assertEqual((outcome.name, text), ("DAMAGED", "mooring\n"))
 
     def test_a_pdf_yields_both_spellings_of_divided_words_and_what_is_filled_in(self) -> None:
         filled = "<</Subtype/Widget/V(Ann)>> null <</Subtype/Widget/V/Off>><</Subtype/FreeText/Contents(paid)>>"
         pdf = make_pdf("to Meier-) Tj 0 -9 Td (Schulze now", annotations=filled)
-        outcome, text, _ = extract_document(pdf, 10, 2**29, 99)
+        outcome, text, _ = extract_document(pdf, 60, 2**29, 99)
         self.assertEqual((outcome.name, text), ("EXTRACTED", "to MeierSchulze now\nMeier-Schulze\nAnn\npaid\n"))
 
     def test_the_arabic_ligature_of_lam_and_alef_in_a_pdf_keeps_its_order(self) -> None:
         glyphs = ["\u0627", "\u0644", "\u0633", "\u0644\u0627", "\u0645"]
-        _, text, _ = extract_document(make_pdf("EDCBA", glyphs=glyphs), 10, 2**29, 99)
+        _, text, _ = extract_document(make_pdf("EDCBA", glyphs=glyphs), 60, 2**29, 99)
         self.assertEqual(text.strip(), "".join(glyphs))
 
     def test_comments_and_footnotes_of_an_open_document_follow_their_paragraph(self) -> None:
         comment = '<annotation xmlns="urn:oasis:names:tc:opendocument:xmlns:office:1.0"><t:p>why</t:p></annotation>'
         content = f"<t:p>moo{comment}ring<t:note><t:p>yearly</t:p></t:note> fee</t:p>{comment}"
-        _, text, _ = extract_document(make_open_document(content), 10, 2**29, 99)
+        _, text, _ = extract_document(make_open_document(content), 60, 2**29, 99)
         self.assertEqual(text.split(), ["mooring", "fee", "why", "yearly", "why"])
 
     async def test_headers_notes_and_text_boxes_of_an_rtf_file_are_read_and_divide_no_word(self) -> None:
@@ -146,7 +148,7 @@ class ExtractionTests(unittest.TestCase):
         self.assertEqual((await read_files(raw))[1], [2, 3, 4, 5, 6, 7])
 
     def test_a_long_document_is_cut(self) -> None:
-        outcome, text, _ = extract_document(make_open_document("<t:p>word</t:p>" * 9), 10, 2**29, 7)
+        outcome, text, _ = extract_document(make_open_document("<t:p>word</t:p>" * 9), 60, 2**29, 7)
         self.assertEqual((outcome.name, text), ("CUT", "word\nwo"))
 
     def test_an_archive_that_expands_beyond_the_memory_is_refused_unread(self) -> None:
@@ -155,7 +157,7 @@ class ExtractionTests(unittest.TestCase):
 
     def test_a_process_that_fails_before_it_is_confined_is_no_fault_of_the_file(self) -> None:
         self.patch(process, "__name__", "sora.extraction.missing")
-        self.assertRaises(ExtractionUnavailable, extract_document, make_pdf("a"), 10, 2**29, 7)
+        self.assertRaises(ExtractionUnavailable, extract_document, make_pdf("a"), 60, 2**29, 7)
 
     async def test_files_get_less_time_after_three_slow_ones(self) -> None:
         times: list[float] = []
@@ -165,7 +167,7 @@ class ExtractionTests(unittest.TestCase):
             return ExtractionOutcome.TOO_SLOW, "", []
 
         self.patch(attachment_reader, "extract_document", time_out)
-        await read_files(attach_files(**dict.fromkeys("abcd", b"%PDF-")))
+        await read_files(attach_files(**dict.fromkeys("abcd", b"%PDF-")), max_time=10.0)
         self.assertEqual(times, [10, 10, 10, 1])
 
     async def test_files_get_less_time_after_others_that_were_nearly_too_slow(self) -> None:
@@ -177,7 +179,7 @@ class ExtractionTests(unittest.TestCase):
 
         self.patch(attachment_reader, "extract_document", finish)
         self.patch(attachment_reader, "read_children_time", lambda: 9.0 * len(times))
-        await read_files(attach_files(**dict.fromkeys("abcde", b"%PDF-")))
+        await read_files(attach_files(**dict.fromkeys("abcde", b"%PDF-")), max_time=10.0)
         self.assertEqual(times, [10, 10, 10, 10, 1])
 
     async def test_a_fault_of_a_parser_costs_no_other_file_its_text(self) -> None:
@@ -192,14 +194,14 @@ class ExtractionTests(unittest.TestCase):
             await read_files(attach_files(a=b"{\\rtf1}"))
 
     def test_a_file_as_large_as_the_memory_does_not_stop_extraction(self) -> None:
-        self.assertEqual(extract_document(b"%PDF-".ljust(2**27), 10, 2**27, 7)[0].name, "DAMAGED")
+        self.assertEqual(extract_document(b"%PDF-".ljust(2**27), 60, 2**27, 7)[0].name, "DAMAGED")
 
     def test_a_process_gets_neither_the_environment_nor_the_descriptors_of_the_server(self) -> None:
         call, probe = subprocess.call, "import os; print('+', *os.environ, *os.listdir('/proc/self/fd'))"
         self.patch(subprocess, "call", lambda _, **options: call([sys.executable, "-I", "-c", probe], **options))
         with open(os.devnull) as file:
             os.set_inheritable(file.fileno(), True)
-            _, text, _ = extract_document(b"%PDF-", 10, 2**29, 10_000)
+            _, text, _ = extract_document(b"%PDF-", 60, 2**29, 10_000)
         # Python sets LC_CTYPE itself, and the listing takes a descriptor.
         self.assertEqual(set(text.split()) - {"LC_CTYPE"}, {"MALLOC_ARENA_MAX", "0", "1", "2", "3"})
 
@@ -242,7 +244,7 @@ class ExtractionTests(unittest.TestCase):
         # The flags, the checksum and the unpacked size of the first member.
         for offset, value, outcome in ((8, 1, "ENCRYPTED"), (16, 0, "DAMAGED"), (24, 2, "DAMAGED")):
             changed = data[: entry + offset] + bytes([value]) + data[entry + offset + 1 :]
-            read = extract_document(changed, 10, 2**29, 99, 99)
+            read = extract_document(changed, 60, 2**29, 99, 99)
             self.assertEqual(read, (ExtractionOutcome[outcome], "first\nsecond", [b"mooring"]))
 
     def test_file_with_the_most_terms_is_shown_first(self) -> None:
@@ -256,7 +258,7 @@ class ExtractionTests(unittest.TestCase):
         data = bytearray(file.getvalue())
         # The first octet of the properties of the compression.
         data[data.index(b"first") + len("first") + 4] = 0xFF
-        read = extract_document(bytes(data), 10, 2**29, 99, 99)
+        read = extract_document(bytes(data), 60, 2**29, 99, 99)
         self.assertEqual(read, (ExtractionOutcome.DAMAGED, "first\nsecond", [b"mooring"]))
 
     def test_names_of_streams_are_recognised_in_capitals(self) -> None:

@@ -32,7 +32,7 @@ def expect(condition: object, problem: str) -> None:
         raise BrokenPromise(problem)
 
 
-def eventually(check: Callable[[], T], seconds: float = 25.0) -> T:
+def eventually(check: Callable[[], T], seconds: float = 30.0) -> T:
     """Repeat a check until it passes, for what other processes or background jobs bring about."""
     deadline, pause = time.monotonic() + seconds, 0.03
     while True:

@@ -31,7 +31,7 @@ def run_on_terminal(*command: str, home: Path, timeout: float = 60.0) -> str:
     os.close(theirs)
     try:
         screen = _read(ours, time.monotonic() + timeout)
-        if screen is not None and process.wait(5) == 0:
+        if screen is not None and process.wait(60) == 0:
             return screen
         raise ProgramFailed(f"{command[0]} ended with status {process.returncode} or not at all:\n{screen}")
     finally:

@@ -113,7 +113,7 @@ class CertificateTests(unittest.SynchronousTestCase):
 
     def test_lmtp_refuses_an_untrusted_client_certificate(self) -> None:
         def read_greeting() -> bytes:
-            with socket.create_connection(("localhost", self.server.lmtp), 20) as plain:
+            with socket.create_connection(("localhost", self.server.lmtp), 60) as plain:
                 return self.context().wrap_socket(plain, server_hostname="localhost").recv(100)
 
         self.assertTrue(read_greeting().startswith(b"220 "))

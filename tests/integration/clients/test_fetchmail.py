@@ -89,11 +89,11 @@ class FetchmailTests(ClientTestCase):
             self.until(lambda: sum(map(bool, self.read_delivered())) == 2, said)
         finally:
             waiting.terminate()
-            waiting.wait(10)
+            waiting.wait(60)
         self.assertEqual([oracle.without_trace(data) for data in self.read_delivered()], sorted(corpus.messages(2)))
 
     def until(self, true: Callable[[], bool], said: Path) -> None:
-        deadline = time.monotonic() + 10
+        deadline = time.monotonic() + 60
         while not true():
             self.assertLess(time.monotonic(), deadline, said.read_text())
             time.sleep(0.02)

@@ -100,7 +100,7 @@ class HAProxyTests(unittest.SynchronousTestCase):
 
     def wait_for_log(self, pattern: str) -> "re.Match[str]":
         """Wait for a pattern in the log written since the test began; the server's processes log with a delay."""
-        deadline = time.monotonic() + 10
+        deadline = time.monotonic() + 60
         while (found := re.search(pattern, text := self.lab.log.read_bytes()[self.before :].decode())) is None:
             self.assertLess(time.monotonic(), deadline, text)
             time.sleep(0.01)

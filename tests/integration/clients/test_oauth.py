@@ -16,6 +16,7 @@ from tests.integration.clients.programs import run
 from tests.integration.clients.test_curl import LOGIN_DENIED
 from tests.integration.package_resources import share_in_package
 from tests.integration.servers.issuer_server import IssuerServer
+from tests.long import long_test
 
 OAUTH = """
 [oauth]
@@ -77,10 +78,12 @@ class OAuthTests(unittest.SynchronousTestCase):
                 command += ["--oauth2-bearer", token, "--login-options", "AUTH=OAUTHBEARER"]
                 run(*command, f"{scheme}://localhost:{port}/", expect=status)
 
+    @long_test
     def test_imap_idle_ends_with_bye_when_the_oauth_token_expires(self) -> None:
         client = self.connect()
-        client.authenticate("XOAUTH2", lambda _: self.message("XOAUTH2", exp=int(time.time()) + 8))
+        client.authenticate("XOAUTH2", lambda _: self.message("XOAUTH2", exp=int(time.time()) + 30))
         client.select()
+        client.sock.settimeout(90)
         client.send(b"i IDLE\r\n")
         self.assertTrue(client.readline().startswith(b"+ "))
         self.assertTrue(client.readline().startswith(b"* BYE "))

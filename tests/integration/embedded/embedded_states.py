@@ -44,7 +44,7 @@ def run(work: Coroutine[Deferred[Any], Any, Any]) -> "Deferred[Any]":
 
 def ask(at: EmbeddedAddress, query: str) -> Any:
     """Run a query on a server, blocking."""
-    connection = psycopg2.connect(host=at["socket_dir"], user=at["user"], dbname=at["dbname"], connect_timeout=10)
+    connection = psycopg2.connect(host=at["socket_dir"], user=at["user"], dbname=at["dbname"], connect_timeout=60)
     try:
         connection.autocommit = True
         with connection.cursor() as cursor:

@@ -60,7 +60,7 @@ class CachedReadTests(DatabaseTests):
 
     async def wait_until_cached(self, read: Callable[[], Awaitable[Any]]) -> None:
         """Read until the result comes from the cache, which takes at most one database heartbeat."""
-        for _ in range(500):
+        for _ in range(6_000):
             if not await self.queries_database(read):
                 return
             await sleep(reactor, 0.01)

@@ -11,6 +11,7 @@ from unittest import mock
 import psycopg2
 from twisted.internet import reactor
 from twisted.internet.defer import CancelledError, Deferred, gatherResults
+from twisted.internet.task import Clock
 from twisted.internet.testing import MemoryReactorClock
 from twisted.trial import unittest
 
@@ -368,6 +369,17 @@ class OpeningTests(DatabaseTests):
         while spare._retry_call.active():
             await sleep(reactor, 0.001)
         self.assertEqual(await spare.query("SELECT 1"), [(1,)])
+
+    def test_pool_tries_to_connect_every_three_seconds_however_long_an_outage_lasts(self) -> None:
+        clock = Clock()
+        spare = ConnectionPool(self.settings, clock)
+        self.addCleanup(returns_deferred(spare.stop))
+        with mock.patch.object(ConnectionOpener, "open", side_effect=DatabaseUnavailable("away")) as opening:
+            self.successResultOf(spare.start(required=False))
+            for _ in range(20):
+                opening.reset_mock()
+                clock.advance(3)
+                self.assertTrue(opening.called)
 
     async def test_database_client_detects_a_read_only_server(self) -> None:
         self.sql(f"ALTER DATABASE {self.settings.name} SET default_transaction_read_only = on")

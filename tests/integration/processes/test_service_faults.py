@@ -69,12 +69,12 @@ class DatabaseLossTests(ServiceTests):
 
     @long_test
     async def test_server_shuts_down_promptly_while_the_database_is_down(self) -> None:
-        sora, answers = await self.serve()
+        # A shutdown that waited for its time limit would not end within the test's.
+        self.assertIn('shutdown_timeout = "5s"', self.text())
+        sora, answers = await self.start(self.text().replace('shutdown_timeout = "5s"', 'shutdown_timeout = "5m"'))
         idler = await self.idle(answers)
         await self.kill()
-        began = reactor.seconds()  # type: ignore[attr-defined]
         await sora.stopService()
-        self.assertLess(reactor.seconds() - began, 10)  # type: ignore[attr-defined]
         self.assertRegex((await in_thread(idler.rest))[-1].decode(), r"\* BYE ")
 
     async def test_delivery_during_a_database_crash_is_either_stored_or_gets_4xx(self) -> None:

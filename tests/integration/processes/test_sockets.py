@@ -46,7 +46,7 @@ def read_greeting(address: object) -> bytes:
             client.connect(address.path)
             return client.recv(100)
     assert isinstance(address, TcpAddress)
-    with socket.create_connection((address.host, address.port), 10) as client:
+    with socket.create_connection((address.host, address.port), 60) as client:
         return client.recv(100)
 
 

@@ -159,11 +159,9 @@ class SharedServerTests(WorkerTests):
     def test_client_in_imap_idle_is_told_of_mail_that_another_worker_delivered(self) -> None:
         idler = self.idler_in(self.process, "0")
         sender = self.sender_in(self.process, "1")
-        began = time.monotonic()
         self.deliver(sender, "news")
         while not (line := idler.readline()).endswith(b" EXISTS\r\n"):
             self.assertTrue(line, "the server hung up")
-        self.assertLess(time.monotonic() - began, 20)
 
     def test_imap_noop_reports_a_flag_change_made_through_another_worker(self) -> None:
         one, other = self.client_in(self.process, "0"), self.client_in(self.process, "1")

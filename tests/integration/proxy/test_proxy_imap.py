@@ -131,10 +131,11 @@ class ImapProxyTests(ProxyTests):
         await self.wait_until_disconnected(sora)
 
     # Covers P2 of docs/develop/test-cases.md.
+    @long_test
     async def test_imap_proxy_tries_the_next_backend_during_a_login_if_one_does_not_respond(self) -> None:
         backend = await self.backend()
         gone, _ = self.start_scripted_server(b"")
-        sora, port = await self.proxy("imap_proxy", gone, backend.ports["imap"], settings="connect_timeout = '5s'")
+        sora, port = await self.proxy("imap_proxy", gone, backend.ports["imap"], settings="connect_timeout = '30s'")
         for _ in range(4):
             await in_thread(lambda: signed_in(port).close())
         assert sora.roles.servers is not None
@@ -276,6 +277,7 @@ class ImapProxyTests(ProxyTests):
             answer = await in_thread(lambda port=port: Client(port).ask(b"a " + LOGIN))
             self.assertTrue(answer.startswith(outcome), answer)
 
+    @long_test
     async def test_imap_proxy_answers_unavailable_if_the_backend_sends_an_invalid_greeting(self) -> None:
         for greeting in (b"", b"+OK POP3 ready\r\n", b"220 smtp ESMTP\r\n", b"* BYE too many\r\n", b"x" * 100_000):
             scripted, heard = self.start_scripted_server(greeting)

@@ -4,6 +4,7 @@ from base64 import b64encode
 
 from tests.integration.proxy.proxying import Client, ProxyTests, ScriptedServer, hang_up
 from tests.integration.serving import ANNA, PASSWORD, RunningServer, in_thread, message
+from tests.long import long_test
 
 POP3 = '[servers.pop3]\naddr = "127.0.0.1:0"'
 SIEVE = '[servers.managesieve]\naddr = "127.0.0.1:0"'
@@ -113,6 +114,7 @@ class ManageSieveProxyTests(ProxyTests):
         self.assertEqual([line[:5] for line in lines], [b'OK "s', b'OK "s', b'"one"', b"OK", b'OK "g'], lines)
         await self.wait_until_disconnected(sora)
 
+    @long_test
     async def test_managesieve_proxy_answers_trylater_if_the_backend_hangs(self) -> None:
         backend = await self.backend(SIEVE)
         _, port = await self.proxy("managesieve_proxy", backend.ports["managesieve"])

@@ -182,7 +182,7 @@ class LookupTests(ProxyTests):
         self.addCleanup(port.stopListening)
         self.settings_of_lookup = (
             f'remote_lookup = {{ url = "http://{HOST}:{port.getHost().port}/home?user=$email&ip=$ip", '
-            'auth_token = "token", timeout = "5s", negative_ttl = "0s" }'
+            'auth_token = "token", timeout = "30s", negative_ttl = "0s" }'
         )
 
     async def test_proxy_finds_the_backend_of_a_user_by_http_lookup(self) -> None:

@@ -1,11 +1,11 @@
 """Tests of the S3 client over real sockets: signatures, checksums, and a misbehaving server (D8)."""
 
-import contextlib
 import math
 from typing import Any
 
 from twisted.internet import reactor
 from twisted.internet.defer import CancelledError
+from twisted.internet.task import Clock
 from twisted.trial import unittest
 
 from sora import aio
@@ -217,10 +217,9 @@ class FaultTests(S3Case):
     @aio.returns_deferred
     async def test_stalled_s3_request_fails_at_the_deadline(self) -> None:
         self.s3.faults = lambda _: Fault.STALL
-        store = self.store(timeout=60.0, deadline=0.1)
-        started = reactor.seconds()
+        # Only the deadline can end the request within the test's time.
+        store = self.store(timeout=3_600.0, deadline=0.1)
         await self.refused(store.get("a"), ObjectStoreUnavailable)
-        self.assertLess(reactor.seconds() - started, 30.0)
 
     @aio.returns_deferred
     async def test_cancelled_s3_request_is_not_retried(self) -> None:
@@ -234,7 +233,9 @@ class FaultTests(S3Case):
 
     @aio.returns_deferred
     async def test_s3_client_fails_fast_after_repeated_errors_and_resumes_when_the_server_recovers(self) -> None:
+        clock = Clock()
         store = self.store(breaker_failures=3, attempts_max=1)
+        self.patch(store._requests._reads.breaker, "_clock", clock.seconds)
         self.s3.faults = lambda _: Fault.RESET
         for _ in range(3):
             await self.refused(store.get("a"), ObjectStoreUnavailable)
@@ -243,11 +244,9 @@ class FaultTests(S3Case):
             await self.refused(store.get("a"), ObjectStoreUnavailable)
         self.assertEqual(len(self.s3.requests), 3)
         self.s3.faults = script()
-        while store._requests.is_resting:
-            # Until the pause is over it refuses without asking.
-            with contextlib.suppress(ObjectStoreUnavailable):
-                self.assertIsNone(await store.get("a"))
-            await aio.sleep(reactor, 0.01)
+        clock.advance(requests.BREAKER_PAUSE)
+        self.assertIsNone(await store.get("a"))
+        self.assertFalse(store._requests.is_resting)
         self.assertEqual(len(self.s3.requests), 4)
 
     @aio.returns_deferred

@@ -20,6 +20,7 @@ from sora.core.errors import ObjectStoreUnavailable, StoreInterrupted
 from sora.storage.s3.client import S3ObjectStore
 from tests.integration.s3.fake_s3 import ACCESS, REGION, SECRET, Fault, Server
 from tests.integration.s3.quirky_s3 import FakeResolver
+from tests.long import long_test
 
 
 class Greeter(Protocol):
@@ -139,6 +140,7 @@ class TlsTests(unittest.TestCase):
         with self.assertRaises(ObjectStoreUnavailable):
             await store.get("a")
 
+    @long_test
     async def test_s3_download_over_tls_times_out_if_it_stalls_halfway(self) -> None:
         server = self.serve()
         store = self.store(server, timeout=0.5, deadline=0.6)

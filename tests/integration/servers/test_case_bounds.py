@@ -10,6 +10,7 @@ from sora.aio import gather
 from sora.core import limits
 from sora.net.buffered_connection import BufferedConnection
 from tests.integration.serving import ANNA, HOST, PASSWORD, TIMEOUT, RunningServer, ServiceTests, in_thread, message
+from tests.long import long_test
 
 STORM = 60
 LARGE = 900_000
@@ -84,6 +85,7 @@ class SlowReaderTests(ServiceTests):
         self.assertGreater(size, LARGE * COUNT)
 
     # Covers L10 of docs/develop/test-cases.md.
+    @long_test
     async def test_server_stops_reading_commands_if_client_does_not_read(self) -> None:
         client = await deferToThread(SlowReader, self.answers)
         self.addCleanup(client.socket.close)
@@ -123,13 +125,18 @@ class LoginStormTests(ServiceTests):
         _, answers = await self.start(self.text().replace("[auth]\n", small))
         hashing_threads: set[int] = set()
         check_password = bcrypt.checkpw
+        answered = threading.Event()
+        self.addCleanup(answered.set)
 
         def record_thread(password: bytes, hashed: bytes) -> bool:
             hashing_threads.add(threading.get_ident())
+            # The queue fills up however fast hashing is.
+            answered.wait(TIMEOUT)
             return check_password(password, hashed)
 
         self.patch(bcrypt, "checkpw", record_thread)
-        said = await gather([in_thread(_sign_in, answers, number) for number in range(STORM)])
+        logins = [in_thread(_sign_in, answers, number) for number in range(STORM)]
+        said = await gather([login.addBoth(lambda result: answered.set() or result) for login in logins])
         # One hash takes longer than a reactor turn may, so hashing must run in another thread.
         self.assertNotEqual(hashing_threads, set())
         self.assertNotIn(threading.get_ident(), hashing_threads)

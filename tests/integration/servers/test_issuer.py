@@ -4,6 +4,8 @@ from pathlib import Path
 from typing import Any
 
 from twisted.internet import reactor
+from twisted.internet.defer import Deferred
+from twisted.internet.task import deferLater
 from twisted.trial.unittest import TestCase
 
 from sora.auth.oauth_client import IssuerDocuments
@@ -21,7 +23,7 @@ class DocumentsTests(TestCase):
         return server
 
     def documents(self, **how: Any) -> IssuerDocuments:
-        return IssuerDocuments(reactor, **{"time_max": 10.0, **how})
+        return IssuerDocuments(reactor, **{"time_max": 60.0, **how})
 
     async def expect_failure(self, documents: IssuerDocuments, url: str) -> str:
         try:
@@ -41,18 +43,24 @@ class DocumentsTests(TestCase):
         self.assertIn("the status 404", await self.expect_failure(documents, url))
 
     async def test_oauth_issuer_is_treated_as_unavailable_if_its_response_is_invalid_or_too_slow(self) -> None:
-        issuer, documents = self.serve(), self.documents(time_max=1.0)
+        issuer, documents = self.serve(), self.documents(time_max=3_600.0)
         for fault, words in (
             ("huge", "is larger than"),
             ("cut", ""),
             ("moved", "the status 302"),
             ("broken", "the status 500"),
             ("text", "no JSON object"),
-            ("silent", "no answer in 1 s"),
         ):
             issuer.fault = fault
             self.assertIn(words, await self.expect_failure(documents, issuer.url + "/keys"), fault)
-        self.assertEqual(issuer.asked, ["/keys"] * 6)
+        self.assertEqual(issuer.asked, ["/keys"] * 5)
+        issuer.fault = "silent"
+        waiting = Deferred.fromCoroutine(self.expect_failure(documents, issuer.url + "/keys"))
+        deadline = max(reactor.getDelayedCalls(), key=lambda call: call.getTime())
+        while len(issuer.asked) < 6:
+            await deferLater(reactor, 0.01)
+        deadline.reset(0)
+        self.assertIn("no answer in 3600 s", await waiting)
         issuer.fault = ""
         self.assertTrue(await documents.fetch_document(issuer.url + "/keys"))
 

@@ -52,7 +52,7 @@ class JmapSendingTests(ServiceTests):
         email = (await in_thread(call, "Email/import", {"emails": {"k": draft}}))["created"]["k"]["id"]
         identity = (await in_thread(call, "Identity/get", {}))["list"][0]["id"]
         envelope = {
-            "mailFrom": {"email": ANNA, "parameters": {"HOLDFOR": "3"}},
+            "mailFrom": {"email": ANNA, "parameters": {"HOLDFOR": "3600"}},
             "rcptTo": [{"email": "zoe@example.net"}],
         }
         submission = {"emailId": email, "identityId": identity, "envelope": envelope}
@@ -60,6 +60,7 @@ class JmapSendingTests(ServiceTests):
         self.assertIsNone(made["notCreated"])
         await sora.stopService()
         self.assertEqual(sink.taken, {})
+        self.sql("UPDATE outbox SET next_at = next_at - interval '1 hour'")
         await self.serve(tables)
         await self.until(lambda: bool(sink.taken))
         found = await self.store.submissions.list_submissions(self.account)

@@ -119,7 +119,7 @@ class LmtpTests(TestCase):
         await self.factory.drain()
 
     def _greeting(self, port: int) -> bytes:
-        self.client = socket.create_connection(("127.0.0.1", port), 10)
+        self.client = socket.create_connection(("127.0.0.1", port), 60)
         return self.client.recv(100)
 
     def test_lmtp_server_mentions_tls_in_the_received_header_and_refuses_old_tls_versions(self) -> "Deferred[None]":
@@ -137,7 +137,7 @@ class LmtpTests(TestCase):
     def _over_tls(self, port: int, cert: Path) -> str | None:
         context = ssl.create_default_context(cafile=str(cert))
         with context.wrap_socket(
-            socket.create_connection(("127.0.0.1", port), 10), server_hostname="localhost"
+            socket.create_connection(("127.0.0.1", port), 60), server_hostname="localhost"
         ) as client:
             stream = client.makefile("rwb")
             stream.readline()
@@ -153,7 +153,7 @@ class LmtpTests(TestCase):
         context.set_ciphers("ALL:@SECLEVEL=0")
         context.minimum_version = ssl.TLSVersion.TLSv1
         context.maximum_version = ssl.TLSVersion.TLSv1_1
-        context.wrap_socket(socket.create_connection(("127.0.0.1", port), 10)).close()
+        context.wrap_socket(socket.create_connection(("127.0.0.1", port), 60)).close()
 
     def test_lmtp_server_listens_on_a_unix_socket_despite_a_stale_socket_file(self) -> "Deferred[None]":
         return run(self._unix())

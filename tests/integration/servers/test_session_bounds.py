@@ -2,6 +2,7 @@
 
 import imaplib
 
+from sora.servers.imap.session import CommandProgress
 from tests.integration.database import server
 from tests.integration.serving import (
     ANNA,
@@ -19,7 +20,7 @@ LIMITED_SERVER = """
 [servers.hasty]
 type = "imap"
 addr = "127.0.0.1:0"
-command_timeout = "5s"
+command_timeout = "100s"
 max_connections_per_user = 2
 """
 WATCHED = 20
@@ -33,6 +34,9 @@ class CommandTimeTests(ServiceTests):
     """A command over PostgreSQL that has to wait for a lock."""
 
     async def test_imap_command_that_times_out_is_rolled_back_and_the_session_continues(self) -> None:
+        watched: list[CommandProgress] = []
+        begin = CommandProgress.begin
+        self.patch(CommandProgress, "begin", lambda one, seconds: watched.append(one) or begin(one, seconds))
         _, answers = await self.serve(LIMITED_SERVER)
         await in_thread(answers.deliver, message("hello"))
         client = await in_thread(imaplib.IMAP4, HOST, answers.ports["hasty"], TIMEOUT)
@@ -44,7 +48,12 @@ class CommandTimeTests(ServiceTests):
         with blocking.cursor() as cursor:
             cursor.execute("SELECT FROM mailboxes FOR UPDATE")
         for _ in range(2):
-            condition, text = await in_thread(client.uid, "MOVE", "1", "Trash")
+            moving = in_thread(client.uid, "MOVE", "1", "Trash")
+            await self.until(lambda: watched and watched[-1].running and self.sql(WAITING) != [(0,)])
+            # The configured time passes.
+            watched[-1]._ends_at -= 100
+            watched[-1].handle_deadline()
+            condition, text = await moving
             self.assertEqual((condition, text[0][:8]), ("NO", b"[LIMIT] "))
             # The statement is cancelled in the server, too; until then it might still come through.
             await self.until(lambda: self.sql(WAITING) == [(0,)])

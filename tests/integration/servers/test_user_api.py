@@ -150,7 +150,7 @@ class UserApiTests(ServiceTests):
 
     async def wait_for_401(self, browser: Browser) -> None:
         """Wait until a server rejects a token."""
-        for _ in range(100):
+        for _ in range(600):
             if await in_thread(browser.status) == 401:
                 return
             await self.pause(0.1)

@@ -40,7 +40,7 @@ class PoolTests(unittest.TestCase):
 
             def work(running: threading.Event = running) -> None:
                 running.set()
-                gate.wait(5)
+                gate.wait(60)
 
             pool.run(turn, work)
             await defer.ensureDeferred(self._wait_for_event(running))

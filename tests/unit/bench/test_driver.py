@@ -2,9 +2,12 @@
 
 import socket
 import threading
+import time
+from types import SimpleNamespace
 
 from bench.driver import ClientScriptFailed, LoadDriver, PeriodicCall, ScriptedConnection, Step
 from bench.scripts import make_command, make_delivery, make_idle
+from twisted.internet.task import Clock
 from twisted.trial import unittest
 
 
@@ -34,12 +37,19 @@ class LoadDriverTests(unittest.SynchronousTestCase):
         self.addCleanup(connection.close)
         return connection
 
+    def make_driver_with_clock(self) -> LoadDriver:
+        """Return a driver without sockets, whose time passes only while it polls."""
+        clock, made = Clock(), LoadDriver()
+        self.patch(time, "perf_counter", clock.seconds)
+        self.patch(made, "_epoll", SimpleNamespace(poll=lambda seconds: clock.advance(max(seconds, 0.001)) or []))
+        return made
+
     def test_benchmark_client_accepts_a_tagged_response_split_into_chunks(self) -> None:
         noop = make_command("NOOP")
         tag = noop.final_prefix
         answers = [b"* 3 EX", b"ISTS\r\n" + tag[:1], tag[1:] + b"OK done\r", b"\n"]
         connection = self.connect((b"", [b"* OK hi\r\n"]), (noop.request, answers))
-        result = LoadDriver().run([(connection, [[Step(b"", b"* OK"), noop]])], seconds=5)
+        result = LoadDriver().run([(connection, [[Step(b"", b"* OK"), noop]])], seconds=60)
         self.assertEqual((len(result.latencies), result.octets), (1, 9 + len(b"".join(answers))))
 
     def test_benchmark_client_counts_a_pipelined_lmtp_delivery_as_one_operation(self) -> None:
@@ -47,22 +57,22 @@ class LoadDriverTests(unittest.SynchronousTestCase):
         connection = self.connect(
             (envelope.request, [b"250 a\r\n", b"250 b\r\n354 go\r\n"]), (content.request, [b"250 stored\r\n"])
         )
-        self.assertEqual(len(LoadDriver().run([(connection, [[envelope, content]])], seconds=5).latencies), 1)
+        self.assertEqual(len(LoadDriver().run([(connection, [[envelope, content]])], seconds=60).latencies), 1)
 
     def test_benchmark_fails_if_the_server_refuses_a_recipient(self) -> None:
         envelope, content = make_delivery(b"Hi\r\n", "a@example.org")
         connection = self.connect((envelope.request, [b"250 a\r\n550 no such user\r\n503 no\r\n"]))
-        self.assertRaises(ClientScriptFailed, LoadDriver().run, [(connection, [[envelope, content]])], seconds=5)
+        self.assertRaises(ClientScriptFailed, LoadDriver().run, [(connection, [[envelope, content]])], seconds=60)
 
     def test_benchmark_fails_if_the_imap_server_refuses_a_command(self) -> None:
         noop = make_command("NOOP")
         connection = self.connect((noop.request, [noop.final_prefix + b"NO\r\n"]))
-        self.assertRaises(ClientScriptFailed, LoadDriver().run, [(connection, [[noop]])], seconds=5)
+        self.assertRaises(ClientScriptFailed, LoadDriver().run, [(connection, [[noop]])], seconds=60)
 
     def test_benchmark_fails_if_the_server_closes_the_connection(self) -> None:
         noop = make_command("NOOP")
         connection = self.connect((noop.request, [b"* BYE\r\n"]))
-        self.assertRaises(ClientScriptFailed, LoadDriver().run, [(connection, [[noop]])], seconds=5)
+        self.assertRaises(ClientScriptFailed, LoadDriver().run, [(connection, [[noop]])], seconds=60)
 
     def test_benchmark_client_sends_no_commands_after_its_time_is_up(self) -> None:
         listener = socket.create_server(("127.0.0.1", 0))
@@ -75,20 +85,20 @@ class LoadDriverTests(unittest.SynchronousTestCase):
         connection = self.connect(
             (start.request, [b"+ go\r\n", b"* 4 EXISTS\r\n"]), (end.request, [end.final_prefix + b"OK\r\n"])
         )
-        result = LoadDriver().run([(connection, [[start, end]])], seconds=5)
+        result = LoadDriver().run([(connection, [[start, end]])], seconds=60)
         self.assertGreaterEqual(result.latencies[0], 0.02)
 
     def test_benchmark_latency_excludes_a_pause_before_the_first_command(self) -> None:
         noop = make_command("NOOP")
-        noop.pause = 0.5
+        noop.pause = 0.05
         connection = self.connect((noop.request, [noop.final_prefix + b"OK\r\n"]))
-        result = LoadDriver().run([(connection, [[noop]])], seconds=5)
-        self.assertGreaterEqual(result.seconds, 0.5)
-        self.assertLessEqual(result.latencies[0], result.seconds - 0.49)
+        result = LoadDriver().run([(connection, [[noop]])], seconds=60)
+        self.assertGreaterEqual(result.seconds, 0.05)
+        self.assertLessEqual(result.latencies[0], result.seconds - 0.049)
 
     def test_benchmark_ends_on_time_even_if_a_client_is_in_a_long_pause(self) -> None:
         connection = ScriptedConnection(("127.0.0.1", 1), reconnects=True)
-        result = LoadDriver().run([(connection, [[Step(b"", b"", pause=60.0)]])], seconds=0.02)
+        result = self.make_driver_with_clock().run([(connection, [[Step(b"", b"", pause=60.0)]])], seconds=0.02)
         self.assertEqual(result.latencies, [])
         self.assertLess(result.seconds, 5)
 
@@ -97,5 +107,5 @@ class LoadDriverTests(unittest.SynchronousTestCase):
         connection = ScriptedConnection(("127.0.0.1", 1), reconnects=True)
         periodic_call = PeriodicCall(0.02, lambda: calls.append(1))
         scripts = [[Step(b"", b"", pause=60.0)]]
-        LoadDriver().run([(connection, scripts)], seconds=0.1, periodic_call=periodic_call)
+        self.make_driver_with_clock().run([(connection, scripts)], seconds=0.1, periodic_call=periodic_call)
         self.assertGreater(len(calls), 2)

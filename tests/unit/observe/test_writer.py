@@ -14,7 +14,7 @@ from sora.observe.meters import read_value
 from sora.observe.outlets import DatagramOutlet, FileOutlet, FramedTcpOutlet, StreamOutlet
 from sora.observe.writer import LogWriter
 
-LIMIT = 10.0
+LIMIT = 60.0
 """Seconds that anything here may take."""
 
 
@@ -101,7 +101,7 @@ class WriterTests(unittest.SynchronousTestCase):
         for _ in range(1_000):
             if done():
                 return
-            turn.wait(LIMIT / 1_000)
+            turn.wait(0.01)
         self.fail("it takes too long")
 
     def test_rotated_log_file_is_reopened_without_waiting_for_a_write(self) -> None:

@@ -65,6 +65,7 @@ def make_run_context(**given: Any) -> ScriptRunContext:
     """Return a run context with the test defaults."""
     given.setdefault("envelope", {"from": ["coyote@desert.example.org"], "to": ["roadrunner+news@acme.example.com"]})
     given.setdefault("now", NOW)
+    given.setdefault("max_execution_time", float("inf"))
     return ScriptRunContext(**given)
 
 

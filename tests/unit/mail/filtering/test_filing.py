@@ -94,7 +94,7 @@ class FilingCase(DeliverCase):
             ),
             scripts=store.scripts,
             background=run_at_once,
-            settings=SieveSection(attachment_keywords=marks_attachments),
+            settings=SieveSection(attachment_keywords=marks_attachments, max_execution_time=60.0),
             hostname="mx.example.org",
             verdicts=SpamVerdictReader(),
             now=now,
