@@ -78,7 +78,12 @@ class CostlyAccount(JmapTestCase):
         notes = {f"n{number}": {"note": "\ufdfa" * 9} for number in range(9_000)}
         self.method("ContactCard/set", create={"k": {"addressBookIds": {"B0": True}, "notes": notes}})
         self.values = self._make_values(email, boxes)
-        self.emails()
+        # The first query fills the caches. In a large account it pauses, so the clock must run.
+        protocol, transport = self.connect()
+        protocol.dataReceived(self._write_request(("Email/query", {"accountId": self.account_id})))
+        self.clock.advance(0)
+        self.assertIn(email["id"].encode(), transport.value())
+        protocol.connectionLost(Failure(ConnectionDone()))  # type: ignore[no-untyped-call]
         self.make_responder()
 
     def _make_values(self, email: dict[str, str], boxes: list[str]) -> dict[str, list[Any]]:
@@ -190,12 +195,15 @@ class CostlyAccount(JmapTestCase):
             return self._run_apart(function, data, *arguments)
         return aio.sleep(self.clock, 0).addCallback(lambda _: function(data, *arguments))
 
-    def measure_turn(self, *calls: Call) -> float:
-        """Return the CPU time of the longest turn of a request."""
+    def _write_request(self, *calls: Call) -> bytes:
         named = [[name, arguments, str(number)] for number, (name, arguments) in enumerate(calls)]
         body = json.dumps({"using": list(self.using), "methodCalls": named}, ensure_ascii=False, separators=(",", ":"))
         headers = {"Authorization": basic(), "Content-Type": "application/json"}
-        octets = request("POST", "/jmap/api", body.encode(), key=None, headers=headers)
+        return request("POST", "/jmap/api", body.encode(), key=None, headers=headers)
+
+    def measure_turn(self, *calls: Call) -> float:
+        """Return the CPU time of the longest turn of a request."""
+        octets = self._write_request(*calls)
         protocol, _ = self.connect()
         clock: Any = self.clock
         start, started_at = self.read_time(), clock.rightNow
