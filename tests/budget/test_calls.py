@@ -19,6 +19,7 @@ from sora import aio
 from sora.auth.credential_uses import BATCH_DELAY
 from sora.auth.login_account_cache import LoginAccountCache
 from sora.core import limits
+from sora.core.compiled import IS_COMPILED
 from sora.core.ids import MailboxId
 from sora.storage.interfaces.model import FetchWant, MailboxByName, NewMessage
 from sora.storage.postgres.audit_trail import PostgresAuditTrail
@@ -72,7 +73,8 @@ COMMAND_CALLS: Final = {
     b"SEARCH UNSEEN": 175,
     b"EXPUNGE": 169,
     b"STORE 1 -FLAGS.SILENT (\\Deleted)": 228,
-    b"APPEND Sent {%d+}\r\n%b" % (len(MAIL), MAIL): 412,
+    # Without the compiled module, Python parses the message.
+    b"APPEND Sent {%d+}\r\n%b" % (len(MAIL), MAIL): 412 if IS_COMPILED else 647,
     b"IDLE\r\nDONE": 161,
     b"LOGOUT": 138,
 }
