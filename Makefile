@@ -10,7 +10,7 @@ CONTAINED := $(BIN)/python -m tests.contained
 SEEDED := env CI=true
 RUNNER := $(SEEDED) PYTHONWARNINGS=error::DeprecationWarning:sora $(BIN)/python -m tests.run --temp-directory={logs}
 TESTS  := $(CONTAINED) $(RUNNER)
-CHOSEN := $(addprefix --for=,$(FOR)) $(ONLY)
+CHOSEN := $(addprefix --for=,$(FOR)) $(ARGS) $(ONLY)
 
 .PHONY: help venv build run test test-integration test-openapi check format docs wheel sdist image clean
 
@@ -27,8 +27,10 @@ reinstall:
 
 $(VENV)/.ready: setup.cfg pyproject.toml $(REINSTALL)
 	@sh scripts/install.sh '$(VENV)' '$(PYTHON)' embedded,dev --constraint requirements/tests.txt
-	@$(BIN)/python -m pip install --quiet python-ldap >/dev/null 2>&1 || \
-	  echo "the tests of LDAP are skipped: python-ldap needs libldap-dev and libsasl2-dev to be built"
+	@touch $(VENV)/.ready-to-run $(VENV)/.ready-to-test $@
+
+$(VENV)/.ready-to-test: setup.cfg pyproject.toml $(REINSTALL)
+	@sh scripts/install.sh '$(VENV)' '$(PYTHON)' embedded,test --constraint requirements/tests.txt
 	@touch $(VENV)/.ready-to-run $@
 
 $(VENV)/.ready-to-run: setup.cfg pyproject.toml $(REINSTALL)
@@ -39,10 +41,8 @@ $(VENV)/.ready-to-run: setup.cfg pyproject.toml $(REINSTALL)
 src/sora/VERSION: $(wildcard $(shell git rev-parse --git-path logs/HEAD 2>/dev/null)) | $(VENV)/.ready-to-run
 	@$(BIN)/python -m setuptools_scm --force-write-version-files >/dev/null 2>&1 || true
 
-# The compiled module is optional, so a failure of its build is ignored.
 venv: $(VENV)/.ready src/sora/VERSION  ## create the virtual environment with all dependencies
-	@[ -z "$$(find setup.py src/sora/core/octets -newer $(VENV)/.compiled 2>&1)" ] || \
-	  { $(BIN)/python setup.py -q build_ext --inplace >/dev/null 2>&1; touch $(VENV)/.compiled; }
+	@sh scripts/build-optional.sh '$(VENV)'
 
 build: venv  ## prepare `make run`, and check that the programs start
 	$(BIN)/python -m compileall -q src twisted
@@ -61,8 +61,9 @@ cluster: venv  ## try a highly available cell on loopback: etcd, Patroni, Seawee
 
 .PHONY: compiled test-quick test-long test-pauses
 # Compiles once for the many processes of the tests, even if PYTHONDONTWRITEBYTECODE is set.
-compiled: venv
-	@$(BIN)/python -m compileall -q src twisted tests
+compiled: $(VENV)/.ready-to-test src/sora/VERSION
+	@sh scripts/build-optional.sh '$(VENV)'
+	@$(BIN)/python -m compileall -q -j0 src twisted tests
 
 test: compiled  ## [6.5 min] run all tests but the long ones (FOR='src/sora/aio.py ...': those of these files; ONLY='tests.unit.mime ...')
 	@exec $(TESTS) $(CHOSEN)
