@@ -7,6 +7,7 @@ from sora.servers.admin_api.accounts import Accounts, ListAccounts, list_account
 from sora.servers.admin_api.caller import AdministrationCaller
 from sora.storage.interfaces.api_keys import ApiKey, ApiKeyAccess
 from tests.integration.database import DatabaseTests
+from tests.long import long_test
 
 ACCOUNTS: Final = 5_000
 MAILBOXES: Final = 5
@@ -51,6 +52,7 @@ class AccountsPageTests(DatabaseTests):
         taken = self.store.pool.counters.round_trips - statements
         return page, taken, await self.count_rows_read() - rows
 
+    @long_test
     async def test_listing_a_page_of_accounts_takes_one_sql_statement_and_reads_few_rows(self) -> None:
         for after in ("", f"u{10_000 + ACCOUNTS - PAGE}"):
             costs = [await self.measure_page(after=after, limit=PAGE) for _ in range(3)]

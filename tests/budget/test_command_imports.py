@@ -73,6 +73,7 @@ class CommandImportTests(unittest.SynchronousTestCase):
         )
         self.assertEqual(done.stdout.splitlines(), [f"{words}: []" for words in LOCAL_COMMANDS], done.stderr)
 
+    @long_test
     def test_admin_command_modules_do_not_import_slow_libraries_such_as_twisted(self) -> None:
         done = subprocess.run(
             [sys.executable, "-c", SCRIPT, " ".join(SLOW_MODULES), *MODULES],

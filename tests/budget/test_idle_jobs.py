@@ -19,6 +19,7 @@ from sora.observe.meters import read_value
 from sora.storage.interfaces.model import NewMailbox
 from tests.contract.mail import message, new_message
 from tests.integration.database import DatabaseTests
+from tests.long import long_test
 from tests.notices import wait_for_notices
 
 ACCOUNTS: Final = 1_000
@@ -75,6 +76,7 @@ class IdleJobTests(DatabaseTests):
         rows = {job.name: await self.run_round(job) for job in self.jobs}
         return {name: read for name, read in rows.items() if read.total() > ROWS_MAX}
 
+    @long_test
     async def test_only_the_first_round_of_a_job_may_read_all_accounts(self) -> None:
         self.assertIn("quota", await self.find_costly_jobs())
         # A running server has these plans from the sixth round on.

@@ -24,6 +24,7 @@ from sora.servers.jmap.table import CAPABILITIES, METHODS
 from sora.servers.use_cases.caller import SignedInCaller
 from sora.storage.interfaces.model import NewMailbox
 from tests.budget.counting import USER, CountedTests
+from tests.long import long_test
 from tests.memory_objects import MemoryObjects
 from tests.uncached_reader import UncachedBodyReader
 from tests.unit.auth.test_login import FakeHashing
@@ -207,6 +208,7 @@ class SharedJmapBudgetTests(JmapBudgetTestCase):
         cost, _ = await self.call(("Mailbox/get", there), ("Email/query", there), ("Mailbox/get", {}))
         self.assertEqual(cost, 0)
 
+    @long_test
     async def test_jmap_update_that_exceeds_the_quota_changes_neither_keywords_nor_mailboxes(self) -> None:
         owner = await self.store.accounts.create("bert@example.org", None, [NewMailbox("INBOX"), NewMailbox("Work")])
         work = await self.store.mailboxes.find(owner, "Work")

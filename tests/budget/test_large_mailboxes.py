@@ -10,6 +10,7 @@ from sora.mail.emails import email_columns, email_list
 from sora.mail.emails.email_columns import EmailColumns
 from tests.budget.counting import MESSAGES
 from tests.budget.test_jmap_calls import JmapBudgetTestCase
+from tests.long import long_test
 
 ITERATED_MAX = MESSAGES // 3
 INDEXED_MAX = MESSAGES
@@ -65,6 +66,7 @@ class LargeMailboxTests(JmapBudgetTestCase):
             self.assertLess(reads["iterated"], ITERATED_MAX, what)
             self.assertLess(reads["indexed"], INDEXED_MAX * (2 if "subject" in what else 1), what)
 
+    @long_test
     async def test_jmap_counts_and_lists_and_their_changes_do_not_read_all_messages_after_a_change(self) -> None:
         await self.jmap.views._linker._link_remaining_pages(self.world.ids["anna@example.org"])
         _, [mailboxes] = await self.call(("Mailbox/get", {}))
@@ -99,6 +101,7 @@ class LargeMailboxTests(JmapBudgetTestCase):
                         await self.call((name, given))
                         self.check_reads(f"{name} after {change} in {query}", is_warm=turn > 0)
 
+    @long_test
     async def test_changedsince_and_the_expunge_of_one_message_do_not_read_all_messages(self) -> None:
         client = await self.signed_in("SELECT INBOX (CONDSTORE)")
         for turn in range(2):

@@ -31,6 +31,7 @@ from sora.storage.postgres.feed.listeners import FeedListeners
 from tests.dialogs.connections import PEER, MemoryTransport
 from tests.dialogs.script import Account, Dialog
 from tests.dialogs.world import MemoryDialogServer
+from tests.long import long_test
 from tests.unit.net.test_timer_wheel import Member
 
 Made = TypeVar("Made")
@@ -112,6 +113,7 @@ class IdleTests(unittest.SynchronousTestCase):
             transport.clear()
         return [transport.server for transport in transports]
 
+    @long_test
     def test_imap_session_in_idle_uses_little_memory(self) -> None:
         transports = [MemoryTransport(self.world.clock) for _ in range(2 * SESSIONS)]
         self.connect(transports[:SESSIONS])
@@ -155,6 +157,7 @@ class SilentProtocol(Protocol):
 class DeadlineTests(unittest.SynchronousTestCase):
     """Memory that closed connections leave in the timer wheel, with deadlines up to half an hour ahead."""
 
+    @long_test
     def test_timer_wheel_leaks_no_memory_when_timeouts_are_added_and_removed(self) -> None:
         wheel = TimerWheel(Clock())
         members = [Member(wheel, second) for second in range(1_800)]
@@ -188,6 +191,7 @@ class LargeMailboxStore:
 
 
 class ViewTests(unittest.SynchronousTestCase):
+    @long_test
     def test_selecting_a_large_mailbox_uses_little_memory_per_message_and_session(self) -> None:
         mailbox_states = MailboxStateCache(LargeMailboxStore(), FeedListeners(), read_early_max=MESSAGES)
 
@@ -216,6 +220,7 @@ class ViewTests(unittest.SynchronousTestCase):
 class CacheTests(unittest.SynchronousTestCase):
     """Memory of the local cache's index for each body on disk, and of the cache of message texts."""
 
+    @long_test
     def test_index_of_the_disk_cache_uses_little_memory_per_message_body(self) -> None:
         path = Path(self.mktemp())
         path.mkdir()
@@ -226,6 +231,7 @@ class CacheTests(unittest.SynchronousTestCase):
         self.assertEqual(sum(map(len, indexes)), CACHED)
         self.assertLess(octets / CACHED, CACHED_BODY)
 
+    @long_test
     def test_envelope_cache_has_little_memory_overhead_per_message(self) -> None:
         kept = FetchItemCache()
 

@@ -13,6 +13,7 @@ from sora.storage.interfaces.model import MailboxByName, NewMailbox, NewMessage
 from tests.budget.counting import MESSAGES, PASSWORD, USER, Client, CountedTests
 from tests.dialogs.connections import TcpClient
 from tests.dialogs.script import make_numbered_message
+from tests.long import long_test
 from tests.memory_objects import MemoryObjects
 from tests.prepared_body import prepare_body
 
@@ -232,6 +233,7 @@ class SelectedTests(BudgetTests):
             ],
         )
 
+    @long_test
     async def test_imapsieve_costs_an_extra_database_query_only_if_the_mailbox_has_a_script(self) -> None:
         client = await self.signed_in("SELECT INBOX", "CREATE Filtered")
         await self.assert_round_trips(

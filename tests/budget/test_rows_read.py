@@ -9,6 +9,7 @@ from sora.core.ids import AccountId, ModSeq
 from sora.storage.interfaces.model import FlagChange, NewMailbox
 from tests.contract.mail import new_message
 from tests.integration.database import DatabaseTests
+from tests.long import long_test
 
 MESSAGES: Final = 3_000
 SLOTS: Final = 256
@@ -161,6 +162,7 @@ class RowsReadTests(DatabaseTests):
         await self.add_flag([2])
         await self.assert_cheap_refresh(self.start, [1, 2])
 
+    @long_test
     async def test_database_returns_the_uids_of_all_messages_that_changed_after_a_given_modseq(self) -> None:
         random = Random(1)  # noqa: S311  the changes must be reproducible
         for _ in range(40):

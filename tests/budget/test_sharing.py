@@ -10,6 +10,7 @@ from tests.budget.counting import PASSWORD, USER, CountedTests
 from tests.budget.test_round_trips import BudgetTests, append
 from tests.dialogs.script import Account, Dialog
 from tests.dialogs.world import TcpDialogServer
+from tests.long import long_test
 from tests.prepared_body import prepare_body
 
 OWNER = "bert@example.org"
@@ -111,6 +112,7 @@ class SharingTests(BudgetTests):
         )
 
 
+@long_test
 class OwnSeenTests(SharingTests):
     """The same tests with a private \\Seen for each user: the round trips are equal."""
 

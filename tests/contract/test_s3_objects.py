@@ -13,6 +13,7 @@ from sora.storage.s3.client import S3ObjectStore
 from sora.storage.seal import KeyRing, SealedObjectStore
 from tests.contract.objects import PackStoreContract
 from tests.integration.s3 import fake_s3, s3_server
+from tests.long import long_test
 
 
 class CheckedS3ObjectsTests(PackStoreContract, unittest.TestCase):
@@ -43,6 +44,7 @@ class SealedS3ObjectsTests(CheckedS3ObjectsTests):
         return SealedObjectStore(await super().make_objects(), KeyRing([b"k" * 32]), reactor=reactor)
 
 
+@long_test
 class MotoS3ObjectsTests(PackStoreContract, unittest.TestCase):
     """Objects in moto's S3."""
 

@@ -29,6 +29,7 @@ LINE_SECONDS = 1e-6
 class SearchTests(unittest.SynchronousTestCase):
     """The search works. Its findings depend on CPU time, so they are left to `make faults`."""
 
+    @long_test
     def test_short_fuzzing_run_tries_cases_in_lmtp_and_the_imap_framer(self) -> None:
         names = ("sora.protocols.lmtp", "sora.protocols.imap.framer")
         command = [sys.executable, "-m", "tests.cost", "--seed", str(SEED), "--rounds", "1", *names]
@@ -60,6 +61,7 @@ class JmapRequestTests(CostlyAccount):
             self.read_time = lambda: counter.lines * LINE_SECONDS
             return super().measure_turn(*calls)
 
+    @long_test
     def test_performance_fuzzer_generates_calls_for_every_jmap_method(self) -> None:
         chance = random.Random(SEED)
         self.assertEqual({name for name, _ in self.list_calls(chance)}, set(METHODS))
@@ -83,6 +85,7 @@ class JmapRequestTests(CostlyAccount):
 class SubjectTests(unittest.SynchronousTestCase):
     """The functions and expressions that the search calls."""
 
+    @long_test
     def test_performance_fuzzer_discovers_the_parsers_automatically(self) -> None:
         names = {entry.name for entry in find_entry_points(("protocols.imap", "protocols.lmtp", "mime", "sieve"))[0]}
         for name in (

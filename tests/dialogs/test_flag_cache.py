@@ -6,6 +6,7 @@ from sora.mail.reading.fetch_item_cache import FlagAnswerCache
 from sora.servers.imap import fetch, fetch_columns
 from tests.dialogs.test_views import Sessions, TrackingClient
 from tests.dialogs.world import MemoryDialogServer
+from tests.long import long_test
 
 ASKED = ("FETCH 1:* (UID FLAGS)", "UID FETCH 1:* (FLAGS)", "FETCH 1:* (FLAGS MODSEQ)", "FETCH 2:* (UID FLAGS)")
 STEPS = 150
@@ -22,6 +23,7 @@ class FlagCacheTests(unittest.TestCase):
         return [line for line in await tracker.do(command) if b" FETCH (" in line]
 
     # Covers V1 of docs/develop/test-cases.md.
+    @long_test
     async def test_imap_fetch_of_flags_gives_the_same_response_with_and_without_the_cache(self) -> None:
         sessions = Sessions(7)
         await sessions.begin()

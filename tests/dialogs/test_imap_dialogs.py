@@ -5,6 +5,7 @@ from twisted.trial import unittest
 from tests.dialogs.every import every_dialog, run_in_memory, run_over_tcp
 from tests.dialogs.script import Dialog
 from tests.integration.database import DatabaseTests
+from tests.long import long_test
 
 
 @every_dialog("imap")
@@ -18,6 +19,7 @@ class ImapInMemoryTests(unittest.TestCase):
         await run_in_memory("imap", dialog, piece=self.piece)
 
 
+@long_test
 class ImapOctetByOctetTests(ImapInMemoryTests):
     """The same dialogs in one-octet segments: no response depends on the segmentation (case T4)."""
 

@@ -12,6 +12,7 @@ from twisted.trial import unittest
 from tests.dialogs import grammar, script
 from tests.dialogs.connections import MemoryClient
 from tests.dialogs.world import MemoryDialogServer
+from tests.long import long_test
 
 SEEDS = range(6)
 COMMANDS = 250
@@ -93,6 +94,7 @@ class MutationTests(unittest.TestCase):
         await client.send(b"c SELECT %b\r\n" % chance.choice((b"INBOX", b"INBOX", b"Sent")))
         return client
 
+    @long_test
     async def test_randomly_mutated_imap_commands_get_valid_responses_and_never_serverbug(self) -> None:
         for seed in SEEDS:
             chance = random.Random(seed)  # noqa: S311

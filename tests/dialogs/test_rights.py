@@ -145,6 +145,7 @@ class RightsTests(unittest.TestCase):
         self.assertEqual(*answers)
 
     # Covers Z1 of docs/develop/test-cases.md.
+    @long_test
     async def test_imap_commands_in_a_selected_shared_mailbox_need_the_matching_acl_rights(self) -> None:
         await self.work_under_every_right(own_seen=False)
 

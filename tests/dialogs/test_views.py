@@ -12,6 +12,7 @@ from sora.storage.interfaces.model import Actor, FlagChange, NewMessage
 from tests.dialogs.connections import MemoryClient
 from tests.dialogs.script import Account, Dialog, make_numbered_message
 from tests.dialogs.world import MemoryDialogServer
+from tests.long import long_test
 from tests.prepared_body import prepare_body
 
 SESSIONS = 3
@@ -191,6 +192,7 @@ class ViewTests(unittest.TestCase):
     """Case V1."""
 
     # Covers V1 of docs/develop/test-cases.md.
+    @long_test
     async def test_random_imap_commands_leave_every_session_with_a_consistent_mailbox_state(self) -> None:
         for seed in range(12):
             sessions = Sessions(seed)

@@ -176,9 +176,11 @@ class DamageCase(test_backup.BackupCase):
 
 
 class QuickDamageTests(DamageCase):
+    @long_test
     async def test_restore_from_a_damaged_unencrypted_backup_recovers_all_intact_messages(self) -> None:
         await self.run_round(2)
 
+    @long_test
     async def test_restore_from_a_damaged_encrypted_backup_recovers_all_intact_messages(self) -> None:
         await self.run_round(3)
 

@@ -25,6 +25,7 @@ class CommitLostTests(DatabaseFaultCase):
             self.assertEqual(await self.deliver(message(f"number {number}")), 250)
 
     # Covers D5 of docs/develop/test-cases.md.
+    @long_test
     async def test_retrying_a_delivery_after_an_interrupted_commit_stores_it_once(self) -> None:
         for direction, there in ((Direction.TO_CLIENT, 1), (Direction.TO_SERVER, 0)):
             await self.start_with_three_messages() if not hasattr(self, "answers") else None
@@ -38,6 +39,7 @@ class CommitLostTests(DatabaseFaultCase):
             self.assertEqual(len(await self.read_uids()), before + 1)
 
     # Covers D5 of docs/develop/test-cases.md.
+    @long_test
     async def test_append_succeeds_if_the_database_committed_it_but_the_reply_was_lost(self) -> None:
         await self.start_with_three_messages()
         session = await self.open_imap()
@@ -61,6 +63,7 @@ class CommitLostTests(DatabaseFaultCase):
         self.assertEqual(await self.read_uids(), [1, 2, 3, 4])
 
     # Covers D5 of docs/develop/test-cases.md.
+    @long_test
     async def test_large_append_succeeds_even_if_the_reply_to_its_commit_is_lost(self) -> None:
         await self.start_with_three_messages()
         session = await self.open_imap()
@@ -87,6 +90,7 @@ class CommitLostTests(DatabaseFaultCase):
             self.assertTrue((await session.command("NOOP")).ok)
 
     # Covers D5 of docs/develop/test-cases.md.
+    @long_test
     async def test_imap_move_leaves_each_message_in_exactly_one_mailbox_if_the_database_connection_breaks(self) -> None:
         await self.start_with_three_messages()
         session = await self.open_imap()
@@ -131,6 +135,7 @@ class CommitLostTests(DatabaseFaultCase):
             self.assertEqual(await self.read_uids(), left)
 
     # Covers D5 of docs/develop/test-cases.md.
+    @long_test
     async def test_database_stays_consistent_when_replies_to_commits_are_lost(self) -> None:
         await self.start_with_three_messages()
         session = await self.open_imap()

@@ -54,6 +54,7 @@ class DatabaseOutageTests(DatabaseFaultCase):
             await idling
 
     # Covers D7 of docs/develop/test-cases.md.
+    @long_test
     async def test_large_delivery_gets_451_if_the_database_insert_fails(self) -> None:
         sora = await self.start_server("[storage]\nstaging_max = 1000\n")
         large = message("large", 5_000)
@@ -70,6 +71,7 @@ class DatabaseOutageTests(DatabaseFaultCase):
         self.assertEqual([finding.where async for finding in iterate_findings(check)], [left[0][0]])
 
     # Covers D7 of docs/develop/test-cases.md.
+    @long_test
     async def test_large_message_stays_readable_if_the_reply_to_its_database_commit_is_lost(self) -> None:
         sora = await self.start_server("[storage]\nstaging_max = 1000\n")
         large = message("large", 5_000)
@@ -84,6 +86,7 @@ class DatabaseOutageTests(DatabaseFaultCase):
         self.assertEqual([finding async for finding in iterate_findings(check)], [])
 
     # Covers P10 of docs/develop/test-cases.md.
+    @long_test
     async def test_stalled_sql_statement_does_not_block_other_sessions(self) -> None:
         await self.start_server()
         session = await self.open_imap()
@@ -112,6 +115,7 @@ class FailoverTests(DatabaseFaultCase):
         return super().text(*tables, state=state).replace(f'hosts = ["127.0.0.1"]\nport = {self.proxy.port}', hosts)
 
     # Covers P8 of docs/develop/test-cases.md.
+    @long_test
     async def test_failover_to_the_standby_loses_no_acknowledged_mail(self) -> None:
         await self.start_server()
         session = await self.open_imap()

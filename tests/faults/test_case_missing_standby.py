@@ -60,6 +60,7 @@ class StandbyAwayTests(DatabaseFaultCase):
         return result
 
     # Covers D5 of docs/develop/test-cases.md.
+    @long_test
     async def test_delivery_gets_451_while_the_synchronous_standby_does_not_confirm_it(self) -> None:
         await self.start_server()
         # The first statement is sent as text, the later ones in binary.
@@ -74,6 +75,7 @@ class StandbyAwayTests(DatabaseFaultCase):
             self.assertEqual(await self.deliver(letter), 250)
         self.assertEqual(await self.read_uids(), [1, 2, 3])
 
+    @long_test
     async def test_lmtp_defers_even_a_duplicate_message_while_the_synchronous_standby_is_down(self) -> None:
         script = self.state / "before.sieve"
         script.write_text('require "duplicate"; if duplicate :header "subject" { discard; stop; }')

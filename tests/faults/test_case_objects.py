@@ -68,6 +68,7 @@ class TemporaryFaultTests(ObjectsTests):
         await self.deliver_with_faults(packs=False)
 
     # Covers D8 of docs/develop/test-cases.md.
+    @long_test
     async def test_bodies_stored_in_packs_survive_temporary_s3_faults(self) -> None:
         await self.deliver_with_faults(packs=True)
 
@@ -101,6 +102,7 @@ class TemporaryFaultTests(ObjectsTests):
         self.fail("it is refused still")
 
     # Covers D8 of docs/develop/test-cases.md.
+    @long_test
     async def test_upload_is_repeated_if_s3_reports_success_without_storing_the_body(self) -> None:
         for fault in (Fault.WRONG_TAG, Fault.DROPPED, AnswerFault.ERROR_IN_200):
             if not hasattr(self, "s3"):
@@ -115,6 +117,7 @@ class TemporaryFaultTests(ObjectsTests):
             self.assertTrue(all(len(self.s3.s3.objects[key][0]) > 50 for key in self.list_body_keys()))
 
     # Covers D8 of docs/develop/test-cases.md.
+    @long_test
     async def test_bad_s3_response_during_imap_fetch_fails_only_the_affected_message(self) -> None:
         await self.start_with_s3()
         for number in range(3):
@@ -150,6 +153,7 @@ class S3OutageTests(ObjectsTests):
     """S3 becomes unreachable and returns."""
 
     # Covers U5 of docs/develop/test-cases.md.
+    @long_test
     async def test_imap_search_finds_newly_delivered_mail_in_the_local_cache_while_s3_is_down(self) -> None:
         sora = await self.start_server(self.start_s3())
         for number in range(3):
@@ -223,6 +227,7 @@ class S3OutageTests(ObjectsTests):
         self.s3.s3.choose_fault = lambda _: Fault.NONE
         await self.wait_for_recovery(sessions[0])
 
+    @long_test
     async def test_attachments_of_a_body_that_the_node_has_just_stored_are_read_without_a_download(self) -> None:
         sora = await self.start_server(self.start_s3(), SMALL)
         self.assertEqual(await self.deliver(attach_files(a_csv=b"mooring;12\n" * 500)), 250)
@@ -232,6 +237,7 @@ class S3OutageTests(ObjectsTests):
         self.assertEqual([method for method, path in self.s3.s3.requests if "domain/" in path], ["PUT"])
 
     # Covers P8 of docs/develop/test-cases.md.
+    @long_test
     async def test_imap_fetch_still_works_after_the_cache_of_a_running_server_is_deleted(self) -> None:
         s3_settings = self.start_s3()
         await self.start_server(s3_settings, f'[local_cache]\nmemory = 0\npath = "{self.state}/cache"\n', SMALL)

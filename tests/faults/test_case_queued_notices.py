@@ -22,6 +22,7 @@ from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import new_message
 from tests.faults.standby import start_pair
 from tests.integration.database import Server
+from tests.long import long_test
 
 ACTOR = Actor(None, "", "test", "")
 WAITING = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
@@ -78,6 +79,7 @@ class QueuedNoticeTests(unittest.TestCase):
     async def wait_for_notice(self, mailbox: int) -> None:
         await self.wait_until(lambda: any(getattr(event, "mailbox", None) == mailbox for event in self.heard))
 
+    @long_test
     async def test_concurrent_commits_wait_for_the_database_standby_without_blocking_each_other(self) -> None:
         ((receiver,),) = self.standby.execute("postgres", "SELECT pid FROM pg_stat_wal_receiver")
         os.kill(receiver, signal.SIGSTOP)
@@ -99,6 +101,7 @@ class QueuedNoticeTests(unittest.TestCase):
         for mailbox in (*self.boxes, get_account_feed_id(self.account)):
             await self.wait_for_notice(mailbox)
 
+    @long_test
     async def test_change_notifications_are_sent_without_queueing_if_libpq_is_missing(self) -> None:
         self.patch(BinaryConnection, "library", None)
         store = await self.open_node()
@@ -106,6 +109,7 @@ class QueuedNoticeTests(unittest.TestCase):
         self.assertEqual(self.list_queued(), [])
         await self.wait_for_notice(self.boxes[0])
 
+    @long_test
     async def test_node_sends_queued_change_notifications_on_behalf_of_a_dead_process(self) -> None:
         await self.open_node(ChangePage())
         for box in self.boxes[:2]:
@@ -113,6 +117,7 @@ class QueuedNoticeTests(unittest.TestCase):
             await self.wait_for_notice(box)
         self.assertEqual(self.list_queued(), [])
 
+    @long_test
     async def test_change_feed_announces_a_password_change_without_waiting_in_the_notification_queue(self) -> None:
         self.sql(REMOVE, self.boxes[0])
         self.sql(QUEUING + CHANGE_PASSWORD, self.account)

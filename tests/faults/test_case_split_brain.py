@@ -61,6 +61,7 @@ class SplitBrainTests(DatabaseFaultCase):
             await self.pause(0.02)
 
     # Covers P1 of docs/develop/test-cases.md.
+    @long_test
     async def test_delivery_gets_451_if_the_database_fails_over_during_the_commit(self) -> None:
         await self.start_server()
         self.assertEqual(await self.deliver(message("before")), 250)
@@ -121,6 +122,7 @@ class SplitBrainTests(DatabaseFaultCase):
         self.assertEqual(await database.fetch("SELECT 1 FROM pg_locks WHERE locktype = 'transactionid'"), [])
 
     # Covers P1 of docs/develop/test-cases.md.
+    @long_test
     async def test_restarted_server_still_refuses_the_old_primary_database_after_a_failover(self) -> None:
         record = self.state / "database-timeline"
         settings = self.make_settings(self.primary, self.standby, timeline_file=str(record))

@@ -22,6 +22,7 @@ from tests.faults.faulty_proxy import (
     RandomProxyFaults,
 )
 from tests.integration.database import DatabaseTests, server
+from tests.long import long_test
 
 SENT = bytes(range(256)) * 8
 
@@ -157,6 +158,7 @@ class OctetFramingTests(unittest.TestCase):
         self.assertNotEqual(draw_faults(1), draw_faults(2))
         self.assertEqual({action for action, _, _ in draw_faults(1)}, set(DAMAGING_ACTIONS))
 
+    @long_test
     async def test_fault_injection_proxy_always_disconnects_after_it_randomly_drops_data(self) -> None:
         actions = (FaultAction.RESET, FaultAction.TRUNCATE, FaultAction.DELAY)
         proxy, first = await self.start_proxy(random_faults=RandomProxyFaults(7, 1.0, actions, octets=2000))

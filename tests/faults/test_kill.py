@@ -65,6 +65,7 @@ class KillTests(unittest.TestCase):
         self.assertGreater(run.load.counts.acknowledged, 4 * len(plans))
 
     # Covers D1 of docs/develop/test-cases.md.
+    @long_test
     async def test_no_acknowledged_change_is_lost_when_sora_or_postgresql_is_killed(self) -> None:
         run = self.make_run(41)
         plans = [KillPlan(0, "server", "committed", 0.2, 2), KillPlan(1, "postgres", "transferred", 0.2, 2)]

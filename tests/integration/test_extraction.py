@@ -25,6 +25,7 @@ from sora.mail.texts.attachment_reader import AttachmentReader
 from sora.mime import attached_files
 from sora.protocols.jmap.file_snippets import show_file_matches
 from sora.storage.attachment_texts import encode_attachment_texts, find_matching_parts
+from tests.long import long_test
 from tests.unit.extraction.samples import attach_files, make_open_document, make_pdf, make_zip
 
 CONFINED = """
@@ -193,6 +194,7 @@ class ExtractionTests(unittest.TestCase):
         with self.assertRaises(Busy):
             await read_files(attach_files(a=b"{\\rtf1}"))
 
+    @long_test
     def test_a_file_as_large_as_the_memory_does_not_stop_extraction(self) -> None:
         self.assertEqual(extract_document(b"%PDF-".ljust(2**27), 60, 2**27, 7)[0].name, "DAMAGED")
 

@@ -1,5 +1,6 @@
 """Runs a property with few examples in `make test`, and with all in `make test-long`."""
 
+import math
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -7,7 +8,7 @@ from hypothesis import given, settings
 
 from tests.long import long_test
 
-SHORT_RUN_DIVISOR: Final = 4
+SHORT_RUN_DIVISOR: Final = 8
 
 
 class _PropertyTests:
@@ -18,7 +19,7 @@ class _PropertyTests:
         self._example_count = example_count
 
     def __set_name__(self, owner: type, name: str) -> None:
-        setattr(owner, name, self._make_test(self._example_count // SHORT_RUN_DIVISOR))
+        setattr(owner, name, self._make_test(math.ceil(self._example_count / SHORT_RUN_DIVISOR)))
         setattr(owner, f"{name}_with_all_examples", long_test(self._make_test(self._example_count)))
 
 

@@ -5,6 +5,7 @@ import base64
 from twisted.trial import unittest
 
 from tests.dialogs.world import MemoryDialogServer
+from tests.long import long_test
 from tests.property import bytes_kept
 from tests.property.odd_mail import corpus
 
@@ -33,6 +34,7 @@ class BytesTests(unittest.TestCase):
             await bytes_kept.check(self, client, uid, raw)
 
     # Covers V13 of docs/develop/test-cases.md.
+    @long_test
     async def test_mail_delivered_by_bdat_is_fetched_unchanged_except_for_added_headers(self) -> None:
         world = await self.start_server()
         world.factory = world.lmtp()
@@ -46,6 +48,7 @@ class BytesTests(unittest.TestCase):
             await bytes_kept.check(self, client, uid, raw, delivered=True)
 
     # Covers V13 of docs/develop/test-cases.md.
+    @long_test
     async def test_mail_delivered_by_lmtp_data_is_changed_only_by_removing_dot_stuffing(self) -> None:
         lines = [raw.replace(b"\r", b"").replace(b"\n", b"\r\n") + b"\r\n" for raw in corpus(DELIVERED)]
         mails = list(dict.fromkeys([*lines, b".\r\n..\r\n.a\r\n", b"\r\n.\r\n\r\n.x\r\n"]))

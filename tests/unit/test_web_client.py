@@ -14,6 +14,7 @@ from twisted.web.client import ResponseFailed
 
 from sora.aio import start
 from sora.web_client import LimitedWebClient, WebAnswer, parse_retry_after
+from tests.long import long_test
 
 OK = b"HTTP/1.1 200 OK\r\n"
 
@@ -59,6 +60,7 @@ class WebClientTests(TestCase):
     async def test_http_client_disconnects_if_the_response_header_never_ends(self) -> None:
         await self.assertFailure(self.ask(OK + b"X-Field: value\r\n" * 50_000), ResponseFailed)
 
+    @long_test
     async def test_http_client_disconnects_after_endless_100_continue_responses(self) -> None:
         await self.assertFailure(self.ask(b"HTTP/1.1 100 Continue\r\n\r\n" * 20_000), ResponseFailed)
 

@@ -96,6 +96,7 @@ class AdminTests(AdminCase):
         await self.admin("check", code=2)
         await self.admin("config", "check", code=2)
 
+    @long_test
     async def test_storage_check_reports_a_wrong_message_count_and_an_orphaned_object(self) -> None:
         await self.admin("accounts", "create", "--email", USER, "--password", "pass")
         self.assertIn("nothing is wrong", await self.admin("check"))
@@ -112,6 +113,7 @@ class AdminTests(AdminCase):
         self.assertTrue(any("mailbox" in one["where"] for one in found), found)
 
     # Covers D14 of docs/develop/test-cases.md.
+    @long_test
     async def test_storage_repair_fixes_everything_except_lost_bodies(self) -> None:
         await self.admin("accounts", "create", "--email", USER, "--password", "pass")
         (account,) = await self.store.accounts.list_accounts()

@@ -6,6 +6,8 @@ import sys
 
 from twisted.trial import unittest
 
+from tests.long import long_test
+
 SCRIPT = """
 import signal, sys
 from sora.admin.invocation import run_in_reactor
@@ -20,6 +22,7 @@ signal.raise_signal(int(sys.argv[1]))
 
 
 class CommandSignalTests(unittest.SynchronousTestCase):
+    @long_test
     def test_admin_command_can_still_be_ended_by_sigint_or_sigterm_during_cleanup(self) -> None:
         for number in (signal.SIGINT, signal.SIGTERM):
             command = [sys.executable, "-c", SCRIPT, str(number.value)]

@@ -11,6 +11,7 @@ from tests.contract.mail import new_message
 from tests.integration.admin.dovecot_maildir import mail
 from tests.integration.admin.test_admin import USER
 from tests.integration.admin.test_maildir import MaildirCase
+from tests.long import long_test
 
 NOBODY = Actor(None, "", "", "")
 MARRIED = "married@" + USER.partition("@")[2]
@@ -31,6 +32,7 @@ class HoldExportTests(MaildirCase):
         self.written = report["messages"]
         return count_files(path)
 
+    @long_test
     async def test_export_has_deleted_mail_only_during_a_hold_and_is_in_the_audit_trail(self) -> None:
         inbox, work = await self.row(), await self.store.mailboxes.create(self.account, NewMailbox("Work"))
         await self.store.messages.insert([new_message(inbox.id, mail(f"Number {n}"), flags=1) for n in range(42)])

@@ -36,6 +36,7 @@ from sora.storage.interfaces.model import Actor, FlagChange, MailboxRow, NewMail
 from tests.contract.mail import new_message
 from tests.integration.admin.dovecot_maildir import FIRST, MaildirBuilder, contents, mail
 from tests.integration.admin.test_admin import USER, AdminCase
+from tests.long import long_test
 
 SCRIPT = b'require "fileinto";\nif header :contains "subject" "plan" { fileinto "Work"; }\n'
 
@@ -259,6 +260,7 @@ class RoundTripTests(MaildirCase):
         report = await self.run_export(self.made.path, delete=True)
         self.assertEqual((report.messages, report.known, report.deleted), (0, 3, 0))
 
+    @long_test
     async def test_maildir_export_ignores_a_uidlist_lock_left_by_a_dead_process(self) -> None:
         for text, free in (("1:elsewhere", False), (f"999999999:{socket.gethostname()}", True)):
             (self.made.path / "dovecot-uidlist.lock").write_text(text)

@@ -81,6 +81,7 @@ class PullTests(PullCase):
         row, columns = opened.mailbox, opened.columns
         return row.uid_validity, row.uid_next, list(columns.uids), list(columns.flags), columns.keywords, row.size
 
+    @long_test
     async def test_import_from_an_imap_server_preserves_uids_and_fetches_only_new_mail_when_repeated(self) -> None:
         await in_thread(self.fill)
         self.assertEqual((await self.run_pull(dry_run=True)).messages, 9)
@@ -175,6 +176,7 @@ class PullTests(PullCase):
         with self.assertRaises(CancelledError):
             await going
 
+    @long_test
     async def test_import_from_an_imap_server_reports_a_refused_login_and_an_untrusted_certificate(self) -> None:
         report = await self.run_pull(secret=Secret("wrong"))
         self.assertRegex(report.problems[0], f"{HOST} does not let {ANNA} in: ")
@@ -206,6 +208,7 @@ class GmailPullTests(PullCase):
                 found.setdefault(row.name, set()).add(header.partition("Subject: ")[2].partition("\r\n")[0])
         return found
 
+    @long_test
     async def test_gmail_import_turns_labels_into_mailboxes_and_archives_unlabelled_mail(self) -> None:
         gmail = self.gmail
         both = gmail.add(message("both"), "\\Inbox", "Work/To do", "Important")

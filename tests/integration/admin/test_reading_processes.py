@@ -6,6 +6,8 @@ import sys
 
 from twisted.trial import unittest
 
+from tests.long import long_test
+
 KILLED_COMMAND = """
 import os, signal
 from twisted.internet.task import react
@@ -21,6 +23,7 @@ react(read_and_get_killed)
 
 
 class ReadingProcessTests(unittest.SynchronousTestCase):
+    @long_test
     def test_reading_processes_end_if_their_command_is_killed(self) -> None:
         # They inherit the output, so this returns only when all of them have ended.
         result = subprocess.run([sys.executable, "-c", KILLED_COMMAND], capture_output=True, timeout=60, check=False)

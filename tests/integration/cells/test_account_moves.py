@@ -233,6 +233,7 @@ class AccountMoveTests(MoveTestCase):
         self.assertEqual(await self.read_flags(1), (SEEN, set()))
         await self.assert_served_by("two")
 
+    @long_test
     async def test_both_cells_refuse_logins_and_changes_during_the_last_step_of_an_account_move(self) -> None:
         await self.furnish_account()
         bob = await self.one.accounts.create(BOB, HASH, FIRST)
@@ -291,6 +292,7 @@ class AccountMoveTests(MoveTestCase):
         self.assertEqual((len(sending), await self.two.outbox.list_messages()), (1, []))
         self.assertEqual(self.sql("two", "SELECT outcome FROM submission_recipients"), [("sent",)])
 
+    @long_test
     async def test_moving_an_account_also_copies_mail_that_arrives_at_the_last_moment(self) -> None:
         async def deliver_late() -> None:
             self.sql("one", "UPDATE move_marks SET until = now()")
@@ -314,6 +316,7 @@ class AccountMoveTests(MoveTestCase):
         counts = "SELECT (SELECT count(*) FROM bodies), (SELECT count(*) FROM messages)"
         self.assertEqual((self.sql("one", counts), self.sql("two", counts)), ([(1, 1)], [(1, 2)]))
 
+    @long_test
     async def test_old_database_keeps_a_moved_account_until_the_grace_period_ends(self) -> None:
         await self.furnish_account()
         await self.one.recoveries.set_hold(self.account, "court")
@@ -428,6 +431,7 @@ class SharingMoveTests(MoveTestCase):
             mailbox, identifier, RightsEdit.REPLACE, parse_rights(rights), negative=False
         )
 
+    @long_test
     async def test_account_move_is_refused_if_the_object_store_of_the_target_cell_is_misconfigured(self) -> None:
         self.sql("two", "UPDATE own_cell SET objects = NULL")
         await self.assert_fails(Impossible, self.move("two"), "no node of two has started")
@@ -480,6 +484,7 @@ class SharingMoveTests(MoveTestCase):
         self.assertEqual(await self.cells.directory.list_moves(with_ended=True), [])
         self.assertEqual(self.sql("one", "TABLE move_marks") + self.sql("two", "TABLE accounts"), [])
 
+    @long_test
     async def test_moving_an_account_fails_if_the_user_shares_a_mailbox_during_the_move(self) -> None:
         await self.one.accounts.create(BOB, HASH, FIRST)
         moving = self.move_with_step(SourceMarks, "pause", lambda: self.share(self.inbox, BOB), before=True)

@@ -136,6 +136,7 @@ class AccountLocationTests(LookupCase):
 
 
 class AllCellsSignInTests(LookupCase):
+    @long_test
     async def test_only_a_server_that_verifies_for_others_signs_in_an_account_of_another_cell(self) -> None:
         password_hash = bcrypt.hashpw(b"word", bcrypt.gensalt(4)).decode()
         await self.one.accounts.set_password(self.account, password_hash)
@@ -193,6 +194,7 @@ class LeftRowsTests(LookupCase):
         await self.move("one")
         self.assertIsNotNone(await node.accounts.find_login_account(ADDRESS))
 
+    @long_test
     async def test_cached_recipient_counts_only_while_the_routes_agree(self) -> None:
         node, row = await self.open_node(), (await self.one.accounts.find_recipients([ADDRESS]))[ADDRESS]
         self.patch(DatabaseLookup, "find_cached_recipient", lambda *_: row)
@@ -200,6 +202,7 @@ class LeftRowsTests(LookupCase):
         await self.move("two")
         self.assertIsNone((await self.open_node()).accounts.find_cached_recipient(ADDRESS))
 
+    @long_test
     async def test_mail_for_an_account_that_its_new_cell_has_lost_is_deferred(self) -> None:
         await self.move("two")
         self.sql("two", "DELETE FROM accounts WHERE id > 0")
@@ -231,6 +234,7 @@ class LeftRowsTests(LookupCase):
 
 
 class RestoredCopyTests(LookupCase):
+    @long_test
     async def test_restored_copy_takes_neither_mail_nor_sign_ins_and_is_then_marked_as_left(self) -> None:
         id = await self.read_id()
         await self.one.accounts.create(BOB, HASH, FIRST)
@@ -260,6 +264,7 @@ class RestoredCopyTests(LookupCase):
         await self.cells.compare_cells()
         self.assertIsNone(await self.cells.directory.find_reservation(ADDRESS))
 
+    @long_test
     async def test_restored_copy_of_a_purged_account_stays_deleted(self) -> None:
         await self.move("two")
         await self.two.accounts.set_status(self.account, AccountStatus.DELETED)

@@ -65,6 +65,7 @@ class StayingAccountTests(MoveTestCase):
         (holder,) = await find_holders(self.one.accounts, [address])
         return "elsewhere" if isinstance(holder, AccountMoved) else holder and holder.address
 
+    @long_test
     async def test_moving_a_catch_all_to_another_cell_does_not_divert_the_mail_of_other_accounts(self) -> None:
         await self.one.accounts.create(BOB, HASH, FIRST)
         for alias in (CATCH_ALL, OLD):
@@ -107,6 +108,7 @@ class MovedMemberTests(MoveTestCase):
 
 
 class DomainRuleTests(MoveTestCase):
+    @long_test
     async def test_account_still_requires_a_second_factor_after_it_is_moved_to_another_cell(self) -> None:
         await self.one.second_factors.set_required(DOMAIN, is_required=True)
         await self.move("two")
@@ -184,6 +186,7 @@ class AbandonedMoveTests(MoveTestCase):
         await self.collect_everything(self.one)
         await self.assert_served_by("one")
 
+    @long_test
     async def test_old_cell_keeps_its_copy_of_a_moved_account_if_the_new_cell_has_lost_the_account(self) -> None:
         bob = await self.one.accounts.create(BOB, HASH, FIRST)
         await self.fill(1)

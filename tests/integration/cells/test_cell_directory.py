@@ -183,6 +183,7 @@ class CellPlacementTests(DirectoryTests):
         with self.assertRaises(DatabaseUnavailable):
             await router.find_serving_cell("x@d0.example")
 
+    @long_test
     @returns_deferred
     async def test_lost_cell_directory_is_rebuilt_from_the_accounts_in_each_cell(self) -> None:
         await self.create("one", "ann@a.example")

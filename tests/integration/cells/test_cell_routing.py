@@ -124,6 +124,7 @@ class CellRoutingTests(CellTests):
         [obstacle] = await find_obstacles(source, target, contents, domain="b.example", move="b.example")
         self.assertIn("b.example is linked", obstacle)
 
+    @long_test
     @returns_deferred
     async def test_proxy_routes_every_protocol_to_the_cell_that_holds_the_account(self) -> None:
         for cell in CELL_HOSTS:

@@ -83,6 +83,7 @@ class ListMemberTests(MoveTestCase):
         assert found is not None
         return (await (self.two if found.cell else self.one).accounts.read_account(address)).messages
 
+    @long_test
     async def test_renamed_member_of_a_suspended_list_gets_one_copy_even_if_it_is_offered_again(
         self,
     ) -> None:
@@ -173,6 +174,7 @@ class ListMemberTests(MoveTestCase):
         await self.send_queued("two", raw)
         self.assertEqual([await self.count(address) for address in (ADDRESS, BOB)], [1, 1])
 
+    @long_test
     async def test_member_without_an_id_gets_mail_only_if_its_number_and_address_agree(self) -> None:
         await self.make_list()
         await place_domain(self.cells, DOMAIN, "two")

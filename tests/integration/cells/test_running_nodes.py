@@ -44,6 +44,7 @@ class RunningNodeTests(MoveTestCase):
         )
         return [f"{finding.severity.value}: {finding.text}" for finding in await check_cells(service)]
 
+    @long_test
     async def test_server_is_registered_in_the_database_only_while_it_runs(self) -> None:
         self.patch(node_presence, "_STOP_TIMEOUT", 600)
         self.patch(node_presence, "_LIFE", 600)

@@ -59,6 +59,7 @@ class SilentCommandTests(RestoredCellCase):
         self.sql("directory", f"UPDATE moves SET updated_at = now() - interval '{silence} s'")  # noqa: S608
         await MoveSettler(self.cells.directory.list_moves, self.cells.settle_move, clock=Clock()).step()
 
+    @long_test
     async def test_job_finishes_a_move_whose_command_died_after_the_account_had_left(self) -> None:
         await self.kill_after(SourceMarks, "leave")
         (record,) = await self.cells.directory.list_moves()
@@ -95,6 +96,7 @@ class SilentCommandTests(RestoredCellCase):
 
 
 class LostAccountTests(RestoredCellCase):
+    @long_test
     async def test_lost_domain_returns_with_ids_quota_groups_and_rules_and_reuses_no_uid(self) -> None:
         id, bob = await self.read_id(), await self.one.accounts.create(BOB, HASH, FIRST)
         await self.one.quotas.set_limits(self.account, QuotaLimits(messages=7))
@@ -237,6 +239,7 @@ class LostAccountTests(RestoredCellCase):
         self.assertEqual((row.status, row.given_up_addresses), (AccountStatus.SUSPENDED, given_up))
         self.assertEqual(await self.cells.directory.find_reservation(ADDRESS), "two")
 
+    @long_test
     async def test_change_of_a_restored_copy_does_not_let_its_former_password_pass(self) -> None:
         await self.restore_copy_with_former_password()
         await self.two.accounts.add_alias(self.account, "new@two.example")
@@ -365,6 +368,7 @@ class LostAccountTests(RestoredCellCase):
 
 
 class RestoredSourceTests(RestoredCellCase):
+    @long_test
     async def test_without_the_directory_a_restored_cell_defers_until_it_was_compared_once(self) -> None:
         await self.one.accounts.create(BOB, HASH, FIRST)
         await self.move("two")

@@ -60,6 +60,7 @@ class UnreviewedCellTests(RestoredCellCase):
         self.assertEqual(await self.present_certificate(EVE), EVE)
         self.assertIn(EVE, await self.lookup.find_recipients([EVE]))
 
+    @long_test
     async def test_certificates_and_lookups_wait_until_a_restore_is_ruled_out_and_the_log_names_the_cell(self) -> None:
         await self.start_node()
         await self.restart_postgresql()

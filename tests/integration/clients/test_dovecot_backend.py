@@ -10,8 +10,10 @@ from tests.integration.clients.dovecot_server import PASSWORD, SERVICES, start
 from tests.integration.clients.programs import free_ports
 from tests.integration.proxy.proxying import Client, ProxyTests
 from tests.integration.serving import ANNA, HOST, TIMEOUT, in_thread
+from tests.long import long_test
 
 
+@long_test
 class DovecotTests(ProxyTests):
     """One Dovecot, and a proxy for each protocol."""
 

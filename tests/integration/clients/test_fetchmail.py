@@ -9,6 +9,7 @@ from typing import ClassVar
 from tests.integration.clients import corpus, oracle
 from tests.integration.clients.lab import ClientTestCase
 from tests.integration.clients.programs import environment
+from tests.long import long_test
 
 NO_MAIL = 1
 KEEPER = """#!/bin/sh
@@ -24,6 +25,7 @@ poll localhost service {port} protocol IMAP auth password
 """
 
 
+@long_test
 class FetchmailTests(ClientTestCase):
     programs: ClassVar = ("fetchmail",)
 

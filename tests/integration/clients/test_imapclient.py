@@ -9,6 +9,7 @@ from imapclient.exceptions import LoginError
 
 from tests.integration.clients import corpus, oracle
 from tests.integration.clients.lab import Account, ClientTestCase
+from tests.long import long_test
 
 SUBJECTS = ("Budget", "Grüße aus Köln", "Re: Budget", "apples", "Re: Budget")
 
@@ -27,6 +28,7 @@ def conversation() -> list[bytes]:
     ]
 
 
+@long_test
 class ImapclientTests(ClientTestCase):
     def setUp(self) -> None:
         super().setUp()

@@ -11,6 +11,7 @@ from tests.long import long_test
 
 
 class RestartTests(unittest.SynchronousTestCase):
+    @long_test
     def test_account_created_while_server_runs_receives_mail(self) -> None:
         lab = shared_lab()
         account = Account(f"beside-{secrets.token_hex(4)}@example.org", "a secret, with spaces")
@@ -19,6 +20,7 @@ class RestartTests(unittest.SynchronousTestCase):
         oracle.deliver(lab, account, corpus.messages(1))
         self.assertEqual(len(oracle.fetch_messages(lab, account)), 1)
 
+    @long_test
     def test_storage_check_finds_no_problem_on_a_running_server(self) -> None:
         lab = shared_lab()
         account = lab.account()

@@ -4,6 +4,7 @@ from typing import ClassVar
 
 from tests.integration.clients import corpus, maildirs, oracle
 from tests.integration.clients.lab import ClientTestCase, messages_wanted
+from tests.long import long_test
 
 CONFIGURATION = """
 IMAPAccount lab
@@ -36,6 +37,7 @@ MARK = (b"X-TUID:",)
 LIMIT = 300.0
 
 
+@long_test
 class MbsyncTests(ClientTestCase):
     programs: ClassVar = ("mbsync",)
 

@@ -8,6 +8,7 @@ from typing import ClassVar
 from tests.integration.clients import corpus, maildirs, oracle
 from tests.integration.clients.lab import ClientTestCase, messages_wanted
 from tests.integration.clients.terminal import run_on_terminal
+from tests.long import long_test
 
 CONFIGURATION = """
 set folder = "{scheme}://localhost:{port}/"
@@ -48,6 +49,7 @@ LIMIT = 300.0
 ADDED = (b"Status:", b"X-Status:", b"Content-Length:", b"Lines:")
 
 
+@long_test
 class NeomuttTests(ClientTestCase):
     programs: ClassVar = ("neomutt",)
 

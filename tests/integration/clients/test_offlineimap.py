@@ -4,6 +4,7 @@ from typing import ClassVar
 
 from tests.integration.clients import corpus, maildirs, oracle
 from tests.integration.clients.lab import ClientTestCase, messages_wanted
+from tests.long import long_test
 
 CONFIGURATION = """
 [general]
@@ -34,6 +35,7 @@ MARK = (b"X-OfflineIMAP:",)
 LIMIT = 600.0
 
 
+@long_test
 class OfflineimapTests(ClientTestCase):
     programs: ClassVar = ("offlineimap",)
 

@@ -7,6 +7,7 @@ from typing import ClassVar
 
 from tests.integration.clients import corpus, oracle
 from tests.integration.clients.lab import ClientTestCase
+from tests.long import long_test
 
 NO_MAIL = 1
 KEEPER = """#!/bin/sh
@@ -101,6 +102,7 @@ class ProgramCase(ClientTestCase):
         self.assertEqual([one.data for one in oracle.fetch_messages(self.lab, self.account)], self.sent)
 
 
+@long_test
 class FetchmailTests(ProgramCase):
     programs: ClassVar = ("fetchmail",)
 
@@ -122,6 +124,7 @@ class FetchmailTests(ProgramCase):
         self.assertEqual(oracle.fetch_messages(self.lab, self.account), [])
 
 
+@long_test
 class GetmailTests(ProgramCase):
     programs: ClassVar = ("getmail",)
     folder = "mail/new"
@@ -155,6 +158,7 @@ class GetmailTests(ProgramCase):
         self.assertEqual(oracle.fetch_messages(self.lab, self.account), [])
 
 
+@long_test
 class MpopTests(ProgramCase):
     programs: ClassVar = ("mpop",)
 

@@ -19,6 +19,7 @@ from tests.long import long_test
 class MoveTests(VersionTests):
     """From the oldest version that is installed to the newest."""
 
+    @long_test
     def test_postgres_upgrade_copies_the_data_and_keeps_the_old_directory(self) -> Any:
         return run(self._check_upgrade())
 
@@ -166,6 +167,7 @@ class ProgramsTests(StateTests):
         self.patch(programs, "NEWEST_MAJOR", made_by)
         await self.start_and_check()
 
+    @long_test
     def test_embedded_postgres_copies_its_binaries_again_if_the_copy_is_damaged(self) -> Any:
         return run(self._check_damaged_copy())
 

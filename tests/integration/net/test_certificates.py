@@ -25,6 +25,7 @@ from sora.storage.interfaces.certificates import CertificateRow
 from sora.storage.interfaces.leases import LeaseLost
 from tests.blocking_store import BlockingStore
 from tests.integration.net.acme_server import AcmeServer, problem
+from tests.long import long_test
 from tests.memory_objects import MemoryObjects
 
 NAME = "mail.example.org"
@@ -106,6 +107,7 @@ class CertificatesTests(unittest.TestCase):
         await aio.gather([aio.start(self.node(name).order_due_certificates()) for name in ("one", "two", "three")])
         self.assertEqual(self.authority.given, [NAME])
 
+    @long_test
     async def test_second_node_finishes_an_interrupted_acme_order(self) -> None:
         await self.node().order_due_certificates()
         requests = len(self.authority.asked)

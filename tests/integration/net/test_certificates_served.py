@@ -61,6 +61,7 @@ class ServedCertificatesTests(ServiceTests):
         sora.reload_configuration()
         await self.until(lambda: self.authority.given == list(NAMES))
 
+    @long_test
     async def test_self_signed_certificate_is_served_until_acme_issues_one(self) -> None:
         authority, tables = self.authority, self.tables(*NAMES)
         authority.silent.set()

@@ -8,6 +8,7 @@ import ssl
 import zlib
 
 from tests.integration.serving import ANNA, HOST, PASSWORD, TIMEOUT, RunningServer, ServiceTests, in_thread, message
+from tests.long import long_test
 from tests.unit.protocols.wire.headers import CLIENT, JA4, SERVER, binary, value
 
 CLEAR = """
@@ -139,6 +140,7 @@ class StartTlsTests(ServiceTests):
         await in_thread(talk)
 
 
+@long_test
 class StockStartTlsTests(StartTlsTests):
     """The same over Twisted's own transports."""
 

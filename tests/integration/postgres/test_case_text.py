@@ -40,6 +40,7 @@ class TextTests(unittest.TestCase):
     """A server in memory."""
 
     # Covers L15 of docs/develop/test-cases.md.
+    @long_test
     async def test_message_can_be_appended_and_searched_by_subject_even_if_its_body_is_undecodable(self) -> None:
         await self.append_and_search(40_000)
 

@@ -11,6 +11,7 @@ from sora.storage.interfaces.forwards import ForwardTarget
 from sora.storage.postgres.schema import definitions, migrate
 from sora.storage.postgres.store import PostgresStore
 from tests.integration.database import server
+from tests.long import long_test
 
 RELEASED = 75
 ROWS = r"""
@@ -29,6 +30,7 @@ VALUES (1, 'redirect', 'zoe@c.example', 'old@a.example', E'X-Sora-Loop: 1\r\nX-S
 
 
 class ListMemberUpgradeTests(unittest.TestCase):
+    @long_test
     async def test_members_and_their_queued_copies_get_permanent_ids(self) -> None:
         name = server().create()
         self.addCleanup(server().drop, name)

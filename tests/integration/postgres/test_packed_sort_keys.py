@@ -96,6 +96,7 @@ class PackedSortKeyTests(DatabaseTests):
         self.assertEqual(await self.pack(), 2)
         self.assertEqual(await self.read(), before)
 
+    @long_test
     async def test_reparsing_a_message_replaces_its_precomputed_sort_keys(self) -> None:
         await self.pack()
         (first, *_) = (await self.store.descriptions.list_outdated(VERSION, after=BodyId(0), limit=1)).bodies

@@ -127,6 +127,7 @@ class MigrateTests(unittest.TestCase):
         )
         self.assertEqual(silent, [])
 
+    @long_test
     async def test_nodes_that_start_together_apply_each_schema_migration_only_once(self) -> None:
         nodes = [Deferred.fromCoroutine(migrate.migrate_database(self.settings, reactor)) for _ in range(2)]
         self.assertEqual(sorted(await gather(nodes)), [[], ALL])
@@ -171,6 +172,7 @@ class MigrateTests(unittest.TestCase):
         await self.run_with([*STEPS, SchemaDelta(3, 1, "SELECT 1")])
         self.assertEqual(await self.run_with(STEPS), [])
 
+    @long_test
     async def test_new_database_starts_its_uidvalidity_sequence_at_the_current_unix_time(self) -> None:
         await migrate.migrate_database(self.settings, reactor)
         rows = self.sql("SELECT nextval('uid_validities') - extract(epoch FROM now())")
@@ -210,6 +212,7 @@ class MigrateTests(unittest.TestCase):
             self.sql("SELECT proname::text, btrim(prosrc) FROM pg_proc WHERE pronamespace = 'public'::regnamespace")
         )
 
+    @long_test
     async def test_migrating_a_database_of_the_first_release_installs_the_current_sql_functions(self) -> None:
         self.sql(migrate.CREATE_VERSIONS)
         for delta in migrate.load_deltas()[:RELEASED]:

@@ -47,6 +47,7 @@ class PrivateSeenTests(DatabaseTests):
         return int(stored.modseq) if stored.is_changed else 0
 
     # Covers V11 of docs/develop/test-cases.md.
+    @long_test
     async def test_number_of_unseen_messages_stays_correct_when_private_seen_flags_change_concurrently(self) -> None:
         chance = random.Random(11)  # noqa: S311  the same work each time
         everyone = [None, *self.readers]
@@ -96,6 +97,7 @@ class PrivateSeenTests(DatabaseTests):
         self.assertEqual(self.sql("SELECT count(*), sum(seen) FROM private_readers"), [(2, 40)])
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
+    @long_test
     async def test_garbage_collection_removes_private_seen_flags_after_the_mailbox_owner_is_deleted(self) -> None:
         await self.change_flags(tuple(range(1, 21)), SEEN, FlagChangeMode.ADD, self.readers[0])
         await self.store.accounts.set_status(self.owner, AccountStatus.DELETED)

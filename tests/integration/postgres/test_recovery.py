@@ -23,6 +23,7 @@ class ConcurrentRestoreTests(PostgresStoreSetup, unittest.TestCase):
         """Expunge new messages."""
         await self.store.messages.remove(self.inbox, await self.fill(MESSAGES), self.actor)
 
+    @long_test
     async def test_restoring_expunged_mail_during_garbage_collection_never_loses_its_body(self) -> None:
         restored = 0
         for _ in range(ROUNDS):

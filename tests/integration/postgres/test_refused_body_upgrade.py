@@ -11,11 +11,13 @@ from sora.storage.postgres.store import PostgresStore
 from tests.contract.base import ADDRESS, FIRST, HASH
 from tests.contract.mail import message, new_message
 from tests.integration.database import server
+from tests.long import long_test
 
 RELEASED = 86
 
 
 class RefusedBodyUpgradeTests(unittest.TestCase):
+    @long_test
     async def test_retry_gets_its_own_object_unless_a_message_uses_the_earlier_one(self) -> None:
         name = server().create()
         self.addCleanup(server().drop, name)

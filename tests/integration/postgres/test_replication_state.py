@@ -11,6 +11,7 @@ from sora.storage.postgres.connection.pool import ConnectionPool
 from sora.storage.postgres.maintenance.replication import PostgresReplication
 from tests.faults.standby import start_pair
 from tests.integration.serving import in_thread
+from tests.long import long_test
 
 
 class ReplicationStateTests(unittest.TestCase):
@@ -26,6 +27,7 @@ class ReplicationStateTests(unittest.TestCase):
         replication._settings = settings  # with the longer timeout, for busy machines
         return await replication.read_state()
 
+    @long_test
     async def test_replication_status_is_correct_before_and_after_a_standby_is_promoted(self) -> None:
         self.primary, standby = await in_thread(start_pair)
         self.addCleanup(self.primary.stop)

@@ -12,6 +12,7 @@ from sora.mail.mailbox.shared_store import NamespacedStore
 from sora.storage.postgres.schema import definitions, migrate
 from sora.storage.postgres.store import PostgresStore
 from tests.integration.database import server
+from tests.long import long_test
 
 RELEASED = 95
 ROWS = """
@@ -29,6 +30,7 @@ INSERT INTO scripts (account_id, name, text, hash) VALUES (1, 'mine', 'fileinto 
 
 
 class SharedNamesUpgradeTests(unittest.TestCase):
+    @long_test
     async def test_upgrade_changes_no_subscription_and_they_and_filters_follow_a_later_rename(self) -> None:
         name = server().create()
         self.addCleanup(server().drop, name)

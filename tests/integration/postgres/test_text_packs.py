@@ -32,6 +32,7 @@ from sora.storage.text_packs import TEXT_PACK_PREFIX
 from tests.contract.mail import new_body
 from tests.contract.test_postgres_store import PostgresStoreSetup
 from tests.integration.database import server
+from tests.long import long_test
 
 TRACE = b"Return-Path: <bounce@example.net>\r\nDelivered-To: anna@example.org\r\n"
 ARRIVAL = datetime(2024, 5, 6, tzinfo=UTC)
@@ -179,6 +180,7 @@ class TextPackCase(PostgresStoreSetup, unittest.TestCase):
 
 
 class AnswerTests(TextPackCase):
+    @long_test
     async def test_search_results_are_the_same_before_and_after_texts_are_moved_into_a_text_pack(self) -> None:
         await self.add(self.work, MAIL, packed=False)
         await self.add(self.inbox, MAIL, packed=True)

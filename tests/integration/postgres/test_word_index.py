@@ -158,6 +158,7 @@ class WordIndexTests(TextPackCase):
         matches = await self.match_step(self.open_search(), step, [1, 305])
         self.assertEqual((matches[step].matching, matches[step].undecided), ({1}, {305}))
 
+    @long_test
     async def test_search_for_many_words_in_many_messages_pauses_between_the_words(self) -> None:
         self.patch(in_packs, "_COLLECTED_AT_ONCE", 500)
         self.patch(self.reader, "cache", None)
@@ -169,6 +170,7 @@ class WordIndexTests(TextPackCase):
         counts = [len(pauses) async for _ in search.match_steps(self.edition, steps, range(1, 305))]
         self.assertEqual(counts, [0, 0, 1, 1, 2])
 
+    @long_test
     async def test_segments_from_before_cards_were_read_exclude_nothing_after_the_upgrade(self) -> None:
         indexes = self.store.text_indexes
         await indexes.read_rows(self.inbox, [0], creates_missing=True)

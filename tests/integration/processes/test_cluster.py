@@ -19,6 +19,7 @@ from sora.core.errors import ConfigurationInvalid
 from sora.observe import metrics
 from sora.observe.meters import read_value
 from tests.integration.clients.programs import free_ports
+from tests.long import long_test
 
 KEY, OTHER = bytes(range(32)), bytes(32)
 
@@ -83,12 +84,14 @@ class ClusterTests(unittest.TestCase):
         )
         self.assertEqual(self.drops(), {})
 
+    @long_test
     async def test_cluster_nodes_can_join_over_ipv6_and_with_a_wildcard_bind_address(self) -> None:
         self.start("node-1", host="::1")
         self.start("node-2", host="::")
         await self.until(self.know_each_other)
         self.assertEqual(self.nodes[1].own_address, f"[::1]:{self.nodes[1].settings.bind_port}")
 
+    @long_test
     async def test_cluster_rejects_a_node_with_another_key_or_cluster_name(self) -> None:
         self.start("node-1")
         self.start("stranger", keys=(OTHER,))
@@ -99,12 +102,14 @@ class ClusterTests(unittest.TestCase):
             [["node-1"], ["stranger"], ["staging"]],
         )
 
+    @long_test
     async def test_nodes_connect_to_each_other_even_if_they_list_the_cluster_keys_in_different_orders(self) -> None:
         self.start("node-1", keys=(KEY, OTHER))
         self.start("node-2", keys=(OTHER, KEY))
         self.start("node-3", keys=(KEY, OTHER))
         await self.until(self.know_each_other)
 
+    @long_test
     async def test_cluster_removes_a_node_that_shuts_down_without_waiting_for_a_failure(self) -> None:
         for number in range(3):
             self.start(f"node-{number}")

@@ -58,6 +58,7 @@ class ClusterFactTests(ServiceTests):
         """Send a server a control request, as `sora-admin` does."""
         return await sora.handle_request({"errand": command, **details})
 
+    @long_test
     async def test_all_nodes_block_a_client_after_failed_logins_until_an_admin_clears_the_block(self) -> None:
         for number in range(3):
             client = await in_thread(signed_in, self.at_one.ports["imap"], f"LOGIN {ANNA} wrong{number}".encode())
@@ -162,6 +163,7 @@ class ProxyFactTests(ProxyTests):
         rows = control_requests.run_request(sora.roles.servers, {"errand": "backends list"})
         return {row["backend"].rpartition(":")[2]: row["state"] for row in rows}
 
+    @long_test
     async def test_proxy_tells_other_nodes_about_drained_backends_and_backend_affinities(self) -> None:
         ports = [self.start_scripted_server(b"* OK ready\r\n")[0] for _ in range(2)]
         one, two = await self.nodes(*ports)
@@ -174,6 +176,7 @@ class ProxyFactTests(ProxyTests):
         await one.handle_request({"errand": "backends undrain", "backend": HOST})
         await self.until(lambda: self.states(two)[str(ports[0])] == "serves")
 
+    @long_test
     async def test_proxy_node_checks_a_backend_itself_when_another_node_reports_it_down(self) -> None:
         (port,) = [self.start_scripted_server(b"* OK ready\r\n")[0]]
         one, two = await self.nodes(port)

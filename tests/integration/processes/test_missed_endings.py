@@ -5,6 +5,7 @@ from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.postgres.feed.database_feed import PostgresFeed
 from sora.storage.postgres.feed.listeners import parse_changes
 from tests.integration.serving import ServiceTests, in_thread
+from tests.long import long_test
 
 
 class MissedEndingTests(ServiceTests):
@@ -24,6 +25,7 @@ class MissedEndingTests(ServiceTests):
         self.assertIn(b"* BYE the administrator has ended", await in_thread(earlier.readline))
         self.assertEqual((await in_thread(later.noop))[0], "OK")
 
+    @long_test
     async def test_connection_of_a_password_that_was_turned_off_is_closed_when_the_feed_is_back(self) -> None:
         node, running = await self.serve()
         assert isinstance(node.roles.servers, MailListeners)

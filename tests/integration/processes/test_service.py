@@ -136,6 +136,7 @@ class BodyTests(ServiceTests):
         self.assertEqual(await in_thread(answers.inbox), sent)
         self.assertEqual(read_value(metrics.READ_OBJECT) - before, len(sent))
 
+    @long_test
     async def test_mail_stays_readable_after_cache_directory_is_deleted(self) -> None:
         _, answers = await self.serve("[local_cache]\nmemory = 0\n")
         await in_thread(answers.deliver, message("kept"))
@@ -211,6 +212,7 @@ class LifecycleTests(ServiceTests):
         )
         await self.until(lambda: self.sql(question) == [(left,)])
 
+    @long_test
     async def test_messages_and_their_flags_are_unchanged_after_the_service_restarts(self) -> None:
         def read_inbox_state() -> Any:
             with answers.connect() as client:

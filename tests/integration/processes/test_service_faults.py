@@ -77,6 +77,7 @@ class DatabaseLossTests(ServiceTests):
         await sora.stopService()
         self.assertRegex((await in_thread(idler.rest))[-1].decode(), r"\* BYE ")
 
+    @long_test
     async def test_delivery_during_a_database_crash_is_either_stored_or_gets_4xx(self) -> None:
         _, answers = await self.serve()
         waiting: list[Deferred[Any]] = [in_thread(answers.deliver, message(f"number {number}")) for number in range(8)]

@@ -163,6 +163,7 @@ class SharedServerTests(WorkerTests):
         while not (line := idler.readline()).endswith(b" EXISTS\r\n"):
             self.assertTrue(line, "the server hung up")
 
+    @long_test
     def test_imap_noop_reports_a_flag_change_made_through_another_worker(self) -> None:
         one, other = self.client_in(self.process, "0"), self.client_in(self.process, "1")
         one.append("INBOX", "", "", b"Subject: news\r\n\r\n")
@@ -337,6 +338,7 @@ class ConnectionBudgetTests(WorkerTests):
 
 
 class CrashTests(WorkerTests):
+    @long_test
     def test_killed_worker_loses_no_acknowledged_mail(self) -> None:
         process = self.serve()
         other = self.client_in(process, "1")
@@ -442,6 +444,7 @@ class TemplateTests(WorkerTests):
 
 
 class RestartTests(WorkerTests):
+    @long_test
     def test_rolling_restart_under_load_drops_no_delivery(self) -> None:
         process = self.serve()
         before = children(process.pid)
@@ -668,6 +671,7 @@ class OneProcessTests(MetricsTests):
         self.serve()
         self.assertEqual(self.readiness(), "ok\n")
 
+    @long_test
     def test_metrics_cover_all_processes_and_counters_never_decrease(self) -> None:
         process = self.serve()
         self.assertEqual(children(process.pid), {})

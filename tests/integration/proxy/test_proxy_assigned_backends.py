@@ -3,6 +3,7 @@
 from sora.app.single_process import SingleProcessServer
 from tests.integration.proxy.proxying import Client, ProxyTests, ScriptedServer
 from tests.integration.serving import ANNA, HOST, PASSWORD, in_thread
+from tests.long import long_test
 
 LMTP = {b"LHLO": b"250 behind\r\n", b"MAIL": b"250 OK\r\n", b"DATA": b"354 go\r\n", b".": b"250 kept\r\n"}
 
@@ -35,6 +36,7 @@ remote_addrs = [{addresses}]
         sora, answers = await self.start(text)
         return sora, answers.ports[type]
 
+    @long_test
     async def test_proxy_connects_a_user_to_the_backend_that_the_account_is_assigned_to(self) -> None:
         backends = [await self.backend(name="one"), await self.backend(name="two")]
         ports = [one.ports["imap"] for one in backends]
@@ -68,6 +70,7 @@ remote_addrs = [{addresses}]
             )
             await self.wait_until_disconnected(sora)
 
+    @long_test
     async def test_proxy_answers_unavailable_if_the_account_is_assigned_to_an_unknown_backend(self) -> None:
         backend = await self.backend()
         await self.store.accounts.set_backend(self.account, "mail9")
@@ -76,6 +79,7 @@ remote_addrs = [{addresses}]
         self.addCleanup(client.close)
         self.assertTrue(client.greeting.startswith(b"a NO [UNAVAILABLE]"), client.greeting)
 
+    @long_test
     async def test_proxy_holds_a_login_until_the_account_move_ends(self) -> None:
         backends = [await self.backend(name="one"), await self.backend(name="two")]
         ports = [f"{HOST}:{one.ports['imap']}" for one in backends]
@@ -98,6 +102,7 @@ remote_addrs = [{addresses}]
         factories = [next(there.sora.roles.servers.find_factories("imap")) for there in backends]
         self.assertEqual([sum(bool(one.user) for one in factory.connections) for factory in factories], [0, 1])
 
+    @long_test
     async def test_lmtp_proxy_answers_451_if_the_account_moves_mid_delivery(self) -> None:
         one, heard = self.start_scripted_server(b"220 one\r\n", LMTP | {b"RCPT": b"250 OK\r\n"})
         await self.store.accounts.set_backend(self.account, f"{HOST}:{one}")
@@ -123,6 +128,7 @@ remote_addrs = [{addresses}]
         self.assertEqual(await in_thread(client.ask, b"MAIL FROM:<>"), b"250 2.1.0 OK\r\n")
         self.assertTrue((await in_thread(client.ask, b"RCPT TO:<anna@example.org>")).startswith(b"250 "))
 
+    @long_test
     async def test_lmtp_proxy_routes_aliases_and_subaddresses_to_the_backend_of_their_account(self) -> None:
         def accept_message(server: ScriptedServer, _: bytes) -> None:
             server.transport.write(b"250 OK\r\n")

@@ -12,6 +12,7 @@ from wsproto.events import TextMessage
 from tests.integration.proxy.proxying import Client, ProxyTests
 from tests.integration.servers.test_user_api import Browser
 from tests.integration.serving import ANNA, HOST, PASSWORD, TIMEOUT, in_thread, message
+from tests.long import long_test
 
 TABLE = f'[servers.http_user_api]\naddr = "{HOST}:0"'
 
@@ -53,6 +54,7 @@ class HttpProxyTests(ProxyTests):
         self.assertTrue(told.startswith(b"data:"))
         await self.wait_until_disconnected(sora)
 
+    @long_test
     async def test_jmap_client_can_open_a_websocket_through_the_http_proxy_with_a_one_time_ticket(self) -> None:
         backend = await self.backend(TABLE)
         _, port = await self.proxy("user_api_proxy", backend.ports["http_user_api"])

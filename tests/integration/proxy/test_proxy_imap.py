@@ -97,6 +97,7 @@ class ImapProxyTests(ProxyTests):
         self.assertEqual(await in_thread(read), hashlib.sha256(large).digest())
 
     # Covers P1 of docs/develop/test-cases.md.
+    @long_test
     async def test_imap_proxy_stops_reading_from_the_client_while_the_backend_does_not_read(self) -> None:
         def stop_reading(server: ScriptedServer, tag: bytes) -> None:
             server.transport.write(tag + b" OK signed in\r\n")
@@ -236,6 +237,7 @@ class ImapProxyTests(ProxyTests):
         self.assertTrue(answer.startswith(b"a BAD"), answer)
 
     # Covers T1, T2 of docs/develop/test-cases.md.
+    @long_test
     async def test_imap_proxy_sends_no_password_to_a_backend_whose_starttls_fails(self) -> None:
         behind = {
             "offers none": {b"STARTTLS": b"TAG BAD what\r\n"},
@@ -261,6 +263,7 @@ class ImapProxyTests(ProxyTests):
             answer = await in_thread(lambda port=port: Client(port).ask(b"a " + LOGIN))
             self.assertTrue(answer.startswith(outcome), answer)
 
+    @long_test
     async def test_proxy_sends_client_certificate_to_a_backend_that_requires_it(self) -> None:
         root, shown, key = (self.state / name for name in ("root.pem", "proxy.pem", "proxy.key"))
         root.write_bytes(ROOT.pem)
@@ -331,6 +334,7 @@ class ImapProxyTests(ProxyTests):
 
         self.assertRegex(await in_thread(talk), rb"(?s)a OK.*b OK.*c OK")
 
+    @long_test
     async def test_imap_proxy_sends_bye_to_its_clients_when_it_shuts_down(self) -> None:
         backend = await self.backend()
         sora, port = await self.proxy("imap_proxy", backend.ports["imap"])

@@ -16,6 +16,7 @@ from sora.app.single_process import SingleProcessServer
 from sora.storage.interfaces.masters import NewMaster
 from tests.integration.proxy.proxying import Client, ProxyTests
 from tests.integration.serving import ANNA, HOST, PASSWORD, PASSWORD_HASH, in_thread
+from tests.long import long_test
 
 SCRAM = '[auth]\nscram = "offer"'
 LOGIN = f'LOGIN {ANNA} "{PASSWORD}"'.encode()
@@ -98,6 +99,7 @@ class MaintenanceTests(ProxyTests):
         await self.wait_until_disconnected(sora)
         return str(there)
 
+    @long_test
     async def test_proxy_keeps_users_off_a_backend_in_maintenance_even_after_a_restart(self) -> None:
         one, two = await self.backend(name="one"), await self.backend(name="two")
         ports = one.ports["imap"], two.ports["imap"]
@@ -116,6 +118,7 @@ class MaintenanceTests(ProxyTests):
         self.send_request(sora, "backends undrain", backend=home)
         self.assertEqual(await self.served_by(sora, port), home)
 
+    @long_test
     async def test_proxy_sends_a_user_to_the_pinned_backend_unless_that_backend_is_drained(self) -> None:
         one, two = await self.backend(name="one"), await self.backend(name="two")
         places = [f"{HOST}:{one.ports['imap']}", f"{HOST}:{two.ports['imap']}"]
@@ -233,6 +236,7 @@ remote_use_proxy_protocol = true
         self.assertEqual(len([line for line in heard if b"LOGIN" in line]), 1)
         self.assertTrue(any(line.startswith(b"QUIT\n") for line in heard), "without a PROXY header")
 
+    @long_test
     async def test_proxy_contacts_no_backend_if_the_routing_lookup_fails(self) -> None:
         behind, heard = self.start_scripted_server(b"* OK [CAPABILITY IMAP4rev1 SASL-IR AUTH=PLAIN] ready\r\n", {})
         _, port = await self.proxy("imap_proxy", behind, settings=self.settings_of_lookup)
@@ -280,6 +284,7 @@ class ScramTests(ProxyTests):
         client.close()
         return answer
 
+    @long_test
     async def test_proxy_passes_a_scram_exchange_through_to_the_backend(self) -> None:
         _, backend = await self.start(
             self.text('[server]\ntrusted_networks = ["127.0.0.1"]\n').replace("[auth]", SCRAM)

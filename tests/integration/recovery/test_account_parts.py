@@ -21,6 +21,7 @@ from sora.storage.interfaces.vacations import VacationRow
 from sora.storage.postgres.schema.moved_tables import MOVED_TABLES
 from tests.blocking_store import BlockingStore
 from tests.integration.recovery.installation import ANN, BOB, HASH, InstallationCase
+from tests.long import long_test
 
 UNFILLED = {"unique_ids", "directory_links"}
 """Imports and the directory's sync write these; their own tests follow them through a restore."""
@@ -75,6 +76,7 @@ class AccountPartTests(InstallationCase):
                 )
                 self.assertEqual(has_rows, fate is PartFate.RETURNS, table.name)
 
+    @long_test
     async def test_lost_database_returns_with_all_parts(self) -> None:
         await self.create_account(BOB)
         await self.store.accounts.add_alias(self.ann, "a@example.org")
@@ -85,6 +87,7 @@ class AccountPartTests(InstallationCase):
         self.assertEqual((await self.import_objects()).problems, [])
         self.assertEqual(await describe_account(self.store), before)
 
+    @long_test
     async def test_restore_of_one_account_brings_back_the_declared_parts(self) -> None:
         backup = BlockingStore(Clock())
         await backup.accounts.create(ANN, HASH, DEFAULT_MAILBOXES, aliases=["a@example.org"])

@@ -377,6 +377,7 @@ class BackupTests(BackupCase):
 class HostileDumpTests(BackupCase):
     """Dumps with more than rows."""
 
+    @long_test
     async def test_restore_does_not_execute_sql_statements_found_in_a_dump(self) -> None:
         await self.add_messages(message("one"))
         repository = await self.open_repository()

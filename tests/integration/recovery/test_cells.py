@@ -125,10 +125,12 @@ class MovedAccountTests(CellCase):
         total = await self.import_objects("one")
         self.assertEqual((total.problems, (await self.two.accounts.read_account(ADDRESS)).messages), ([], 1))
 
+    @long_test
     async def test_account_does_not_leave_a_cell_whose_restore_has_not_ended(self) -> None:
         await self.set_back("one", is_reviewed=False)
         await self.assert_fails(Impossible, self.move("two"), "may have been restored")
 
+    @long_test
     async def test_account_leaves_a_cell_whose_postgresql_was_only_restarted(self) -> None:
         await self.write_journal("one")
         self.sql("one", RESTART_POSTGRESQL)
@@ -136,6 +138,7 @@ class MovedAccountTests(CellCase):
         await self.move("two")
         await self.assert_served_by("two")
 
+    @long_test
     async def test_deleted_account_that_is_moving_in_releases_no_address_yet(self) -> None:
         async def release() -> None:
             await self.assert_fails(AccountMoved, self.two.accounts.release_addresses([ADDRESS]))
@@ -143,6 +146,7 @@ class MovedAccountTests(CellCase):
         await self.one.accounts.set_status(self.account, AccountStatus.DELETED)
         await self.move_with_step(RowCopier, "copy_round", release)
 
+    @long_test
     async def test_rows_that_a_move_has_left_do_not_keep_a_later_address_from_its_account(self) -> None:
         # A restore opens the database without the cell directory.
         store = PostgresStore(self.one.pool.settings, reactor)
@@ -184,6 +188,7 @@ class AddressTests(CellCase):
         await self.import_objects("two")
         self.assertEqual(await self.two.accounts.list_given_up_addresses(limit=9), [alias])
 
+    @long_test
     async def test_copy_of_a_stopped_cell_keeps_its_routes_while_this_host_lacks_its_object_store(self) -> None:
         await self.lose_eve()
         self.sql("two", "UPDATE own_cell SET objects = 'elsewhere'")

@@ -80,6 +80,7 @@ class StateTests(InstallationCase):
         await self.import_objects()
         await self.run_command(*SUSPEND)
 
+    @long_test
     async def test_unchecked_database_without_its_journal_is_reported_and_discards_nothing(self) -> None:
         await self.stored.delete(await self.list_keys(names.JOURNAL_PREFIX))
         self.sql(RESTART_POSTGRESQL)
@@ -87,6 +88,7 @@ class StateTests(InstallationCase):
         await self.assert_discards(code=75, text="lacks the journal")
         self.assertIn("may be an old copy", await self.run_command("backup", "--to", str(self.directory / "copies")))
 
+    @long_test
     async def test_orphans_stay_while_mail_is_expected_and_go_with_declined_mail(self) -> None:
         await self.store.journal.save_unmerged_state(UnmergedState("1-0", is_reviewed=True))
         await self.assert_reports(health="degraded.*import-s3", doctor="has mail that this database lacks")
@@ -95,6 +97,7 @@ class StateTests(InstallationCase):
         await self.assert_discards(ORPHAN)
         self.assertEqual(await self.store.journal.list_unmerged_sources(), [])
 
+    @long_test
     async def test_restore_of_the_latest_point_needs_no_backup(self) -> None:
         await self.lose_database()
         await self.disconnect()
@@ -149,6 +152,7 @@ class RehearsalTests(InstallationCase):
         done = warm.run("sora-admin", "restore", "--rehearse", expect=2)
         self.assertIn("its own --config", done.stderr)
 
+    @long_test
     async def test_rehearsal_does_not_become_the_writer(self) -> None:
         await self.lose_database()
         await self.restore(is_rehearsal=True)

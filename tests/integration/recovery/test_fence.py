@@ -69,6 +69,7 @@ class CopyTests(FenceCase):
         await self.start_gate()
         self.assertEqual(await self.look_up(ANN), [ANN])
 
+    @long_test
     async def test_old_copy_holds_mail_sign_ins_jobs_and_changes_of_accounts(self) -> None:
         await self.create_account(BOB)
         inbox = await self.find_mailbox()
@@ -85,6 +86,7 @@ class CopyTests(FenceCase):
             with self.assertRaises(AddressPassesOn):
                 await refused()
 
+    @long_test
     async def test_replaced_database_changes_no_object_and_says_why(self) -> None:
         await self.deliver("deleted here", is_uploaded=True)
         await self.write_base()
@@ -159,6 +161,7 @@ class CopyTests(FenceCase):
             await self.store.journal.forget_check(after_pause=PAUSE_MAX)
             self.assertEqual((await self.store.journal.read_record()).is_checked, is_checked)
 
+    @long_test
     async def test_older_object_store_holds_mail_until_the_import_and_brings_back_no_purged_account(self) -> None:
         bob = await self.create_account(BOB)
         await self.write_journal()
@@ -207,6 +210,7 @@ class AbsentObjectStoreTests(FenceCase):
         await self.start_gate()
         self.assertEqual(await self.look_up(ANN), [ANN])
 
+    @long_test
     async def test_after_a_restart_only_passwords_work_until_the_object_store_answers(self) -> None:
         self.sql(RESTART_POSTGRESQL)
         outage, accounts = self.break_objects(), self.store.accounts
@@ -247,6 +251,7 @@ class AbsentObjectStoreTests(FenceCase):
         await self.start_gate(needs_journal=False)
         self.assertEqual(await self.look_up(ANN), ["waits"])
 
+    @long_test
     async def test_missing_journal_proves_nothing_until_the_operator_accepts_that(self) -> None:
         await self.stored.delete(await self.list_keys(names.JOURNAL_PREFIX))
         self.sql(RESTART_POSTGRESQL)
@@ -281,6 +286,7 @@ class AbsentObjectStoreTests(FenceCase):
 class FirstSegmentTests(FenceCase):
     begins_journal = False
 
+    @long_test
     async def test_segment_that_could_never_be_stored_is_not_missed(self) -> None:
         refusal = self.break_objects("put")
         with self.assertRaises(ObjectStoreUnavailable):
@@ -304,6 +310,7 @@ class CollectorTests(FenceCase):
         await self.write_journal()
         await self.expunge("deleted")
 
+    @long_test
     async def test_object_is_deleted_only_after_a_segment_has_recorded_that_nothing_needs_it(self) -> None:
         await self.delete_uploaded_message()
         await self.collect()
@@ -314,6 +321,7 @@ class CollectorTests(FenceCase):
         await self.collect()
         self.assertEqual(await self.list_keys("domain/"), [])
 
+    @long_test
     async def test_no_object_is_deleted_until_a_new_timeline_has_its_base(self) -> None:
         await self.delete_uploaded_message()
         await self.collect()
@@ -335,6 +343,7 @@ class FailOverTests(FenceCase):
         await self.run_watch()
         await self.assert_state(DatabaseState.WAITING)
 
+    @long_test
     async def test_standby_that_lacks_only_mail_goes_on_and_the_import_brings_that_mail(self) -> None:
         await self.fail_over()
         await self.run_watch()
@@ -349,28 +358,34 @@ class FailOverTests(FenceCase):
         self.assert_mail("ann inbox lost", "ann inbox new")
         await self.assert_state(DatabaseState.WRITER)
 
+    @long_test
     async def test_standby_that_lacks_a_new_address_waits(self) -> None:
         await self.fail_over(lambda: self.store.accounts.add_alias(self.ann, BOB))
         await self.assert_keeps_waiting()
 
+    @long_test
     async def test_standby_that_lacks_a_suspension_waits(self) -> None:
         await self.fail_over(lambda: self.store.accounts.set_status(self.ann, AccountStatus.SUSPENDED))
         await self.assert_keeps_waiting()
 
+    @long_test
     async def test_standby_that_lacks_a_new_password_waits(self) -> None:
         await self.fail_over(lambda: self.store.accounts.set_password(self.ann, "{BLF-CRYPT}another"))
         await self.assert_keeps_waiting()
 
+    @long_test
     async def test_standby_that_lacks_too_many_segments_waits(self) -> None:
         self.patch(fail_over, "_LOST_SEGMENTS_MAX", 1)
         await self.fail_over(partial(self.deliver, "also lost"))
         await self.assert_keeps_waiting()
 
+    @long_test
     async def test_standby_that_cannot_read_a_lost_segment_waits(self) -> None:
         await self.fail_over()
         await self.stored.put((await self.list_journal()).head.key, b"damaged")
         await self.assert_keeps_waiting()
 
+    @long_test
     async def test_nothing_takes_over_while_the_writer_gives_signs_of_life(self) -> None:
         await self.fail_over()
         await fence.give_sign_of_life(self.objects, 20.0)

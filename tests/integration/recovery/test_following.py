@@ -86,6 +86,7 @@ class FollowingCase(InstallationCase):
 
 
 class LostHostTests(FollowingCase):
+    @long_test
     async def test_lost_host_comes_back_with_the_changes_after_the_backup(self) -> None:
         await self.follow()
         await self.deliver("staged")
@@ -191,6 +192,7 @@ class RestoreFromPlaceTests(FollowingCase):
         self.assertIn("the journal in the place has a gap", notes[0])
         self.assert_mail("ann inbox old", "ann inbox first")
 
+    @long_test
     async def test_restore_on_another_host_is_refused_while_the_server_still_follows(self) -> None:
         await self.follow()
         await self.lose_host()
@@ -202,6 +204,7 @@ class RestoreFromPlaceTests(FollowingCase):
         with self.assertRaisesRegex(BackupFailed, "another server still copies"):
             await self.restore(is_own_place=True)
 
+    @long_test
     async def test_bodies_from_after_the_backup_are_copied_back(self) -> None:
         await self.deliver("later", is_uploaded=True)
         await self.follow()
@@ -282,6 +285,7 @@ class FollowerTests(FollowingCase):
         self.assertEqual((await self.list_copies()).head, (await self.list_journal()).head)
         self.assertIn(b"later", await self.copies.get(key))
 
+    @long_test
     async def test_full_place_is_recorded_until_copying_works_again(self) -> None:
         job = self.make_follower()
         await self.follow(job)
@@ -297,6 +301,7 @@ class FollowerTests(FollowingCase):
         await self.follow(job)
         self.assertEqual(((progress := await self.read_progress()).problem, progress.is_current), (None, True))
 
+    @long_test
     async def test_node_without_the_place_stays_silent_while_another_one_copies(self) -> None:
         await self.follow()
         self.patch(self.repository, "open", lambda: fail(BackupFailed("absent")))
@@ -311,6 +316,7 @@ class FollowerTests(FollowingCase):
         await self.follow()
         self.assertEqual((await self.list_copies(), await self.read_progress()), (JournalListing({}, {}), None))
 
+    @long_test
     async def test_missing_body_is_counted_only_if_the_database_still_needs_it(self) -> None:
         await self.follow()
         for subject in ("lost", "collected"):
@@ -343,6 +349,7 @@ class FollowerTests(FollowingCase):
         await self.follow(job)
         self.assertEqual((await self.list_copies()).find_last_point(), (await self.list_journal()).find_last_point())
 
+    @long_test
     async def test_whole_place_gets_a_further_base_only_after_a_day(self) -> None:
         await self.follow()
         await self.deliver("later")
@@ -385,6 +392,7 @@ class FollowerTests(FollowingCase):
         await self.restore()
         self.assert_mail("ann inbox old", "ann inbox stale", "ann inbox later")
 
+    @long_test
     async def test_server_stops_copying_when_its_clone_has_written_to_the_place(self) -> None:
         await self.follow(job := self.make_follower())
         number = (await self.list_copies()).head.position.number + 1
@@ -394,12 +402,14 @@ class FollowerTests(FollowingCase):
             with self.assertRaisesRegex(Temporary, "has written there"):
                 await self.follow(job)
 
+    @long_test
     async def test_server_that_has_lost_its_object_store_stays_the_owner(self) -> None:
         await self.follow()
         await self.stored.delete([OWNER_KEY])
         await self.follow()
         self.assertTrue(await check_owner(self.stored, self.copies))
 
+    @long_test
     async def test_body_that_stays_unreadable_holds_up_no_later_mail(self) -> None:
         await self.follow(job := self.make_follower())
         await self.deliver("later", is_uploaded=True)
@@ -456,6 +466,7 @@ class FollowedExpiryTests(FollowingCase):
         await self.back_up(keep=0.001, is_followed=True)
         self.assertEqual([await self.copies.get(key) for key in keys], [None, None])
 
+    @long_test
     async def test_journal_that_no_server_continues_expires_as_a_whole(self) -> None:
         await self.follow()
         await self.back_up(keep=3600.0)

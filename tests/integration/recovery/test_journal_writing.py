@@ -77,6 +77,7 @@ class JournalCase(InstallationCase):
 
 
 class ExactnessTests(JournalCase):
+    @long_test
     async def test_base_and_segments_equal_the_tables_after_each_kind_of_change(self) -> None:
         self.patch(content, "PART_SIZE", 20_000)
         store, inbox = self.store, (await self.find_mailbox()).id
@@ -149,6 +150,7 @@ class ExactnessTests(JournalCase):
         await self.stored.delete((await self.list_keys(names.BASES_PREFIX))[:1])
         await self.assert_journal_is_exact()
 
+    @long_test
     async def test_transaction_that_commits_after_a_later_one_is_in_the_next_segment(self) -> None:
         connection = server().connect(self.name)
         self.addCleanup(connection.close)
@@ -160,6 +162,7 @@ class ExactnessTests(JournalCase):
 
 
 class FailureTests(JournalCase):
+    @long_test
     async def test_failure_at_each_step_of_a_segment_loses_no_change_and_holds_no_mail(self) -> None:
         objects, journal = self.objects, self.store.journal
         put, away = objects.put, lambda *_, **__: fail(ObjectStoreUnavailable("it is away"))
@@ -265,6 +268,7 @@ class TimelineTests(JournalCase):
         self.assertTrue(await self.store.journal.is_base_due(age_min=3_600, age_max=3_600))
         await self.assert_journal_is_exact()
 
+    @long_test
     async def test_truncate_begins_a_timeline(self) -> None:
         self.sql("TRUNCATE secrets CASCADE")
         await self.assert_begins_timeline()
@@ -360,12 +364,14 @@ class ExpiryTests(JournalCase):
         listing = await self.list_journal()
         return [listing.find_point(position) is not None for position in positions]
 
+    @long_test
     async def test_each_moment_since_the_limit_stays_restorable(self) -> None:
         positions = await self.write_three_bases()
         listing = await self.list_journal()
         await expire_journal(self.objects, listing, before=listing.segments[positions[1]].moment, kept=[])
         self.assertEqual(await self.list_restorable(positions), [False, True, True])
 
+    @long_test
     async def test_state_whose_mail_is_not_merged_does_not_expire(self) -> None:
         positions = await self.write_three_bases()
         await self.store.journal.save_unmerged_state(UnmergedState(str(positions[0]), is_declined=True))

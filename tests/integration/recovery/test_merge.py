@@ -39,6 +39,7 @@ class MergeCase(InstallationCase):
 
 
 class LaterMailTests(MergeCase):
+    @long_test
     async def test_later_private_mailbox_is_not_merged_into_a_shared_one_of_its_name(self) -> None:
         await self.create_account(BOB)
         await self.store.mailboxes.create(self.ann, NewMailbox("Team"))
@@ -211,6 +212,7 @@ class ImportedMailboxTests(MergeCase):
         self.assert_mail("ann inbox old", "ann inbox later", "ann team shared", "ann work private")
         self.assertEqual(self.sql("SELECT DISTINCT uid_validity FROM mailboxes"), [(1,)])
 
+    @long_test
     async def test_later_mailbox_with_the_uid_validity_of_a_shared_one_keeps_its_mail_for_itself(self) -> None:
         self.sql("UPDATE mailboxes SET uid_validity = 7 WHERE name = 'Team'")
         await self.deliver("shared", "Team")
@@ -247,6 +249,7 @@ class PassedAddressTests(MergeCase):
         self.assertEqual(await self.store.accounts.list_given_up_addresses(limit=9), list(addresses))
         self.assertIs((await self.store.accounts.read_account(ANN)).status, AccountStatus.ACTIVE)
 
+    @long_test
     async def test_mail_waits_for_addresses_that_had_passed_on(self) -> None:
         await self.create_holders()
         await self.take_snapshot()
@@ -283,6 +286,7 @@ class PassedAddressTests(MergeCase):
         await self.import_objects()
         await self.assert_given_up(HELP, NEWCOMER)
 
+    @long_test
     async def test_next_holder_of_the_address_of_a_purged_account_is_parked_with_its_mail(self) -> None:
         await self.take_snapshot()
         self.purge_account(self.ann)

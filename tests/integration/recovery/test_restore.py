@@ -77,6 +77,7 @@ class LostDatabaseTests(InstallationCase):
         self.assertIn(f"{ANN}, INBOX, UID 2", total.problems[0])
         self.assert_mail("ann inbox old", "ann inbox late")
 
+    @long_test
     async def test_body_of_the_last_seconds_goes_only_to_the_recovery_account_and_only_once(self) -> None:
         await self.create_account(BOB)
         await self.write_journal()
@@ -121,6 +122,7 @@ class LostDatabaseTests(InstallationCase):
 
 
 class ReplacedDatabaseTests(InstallationCase):
+    @long_test
     async def test_restore_keeps_later_mail_and_brings_no_deleted_mail_or_purged_account(self) -> None:
         await self.assert_later_mail_is_kept(restore_count=1)
 
@@ -248,6 +250,7 @@ class ReplacedDatabaseTests(InstallationCase):
         self.assertIn("cannot be read", (await self.restore(replace=True)).warnings[0])
         self.assert_mail("ann inbox old", "ann inbox later")
 
+    @long_test
     async def test_restore_changes_nothing_while_the_object_store_takes_no_segment(self) -> None:
         await self.back_up()
         await self.deliver("later")
@@ -421,6 +424,7 @@ class DamagedJournalTests(InstallationCase):
         self.assert_mail("ann inbox old", "ann inbox first")
         await self.assert_state(DatabaseState.WRITER)
 
+    @long_test
     async def test_missing_segment_is_given_up_only_by_the_operator(self) -> None:
         await self.stored.delete([self.keys[1]])
         await self.assert_only_the_operator_gives_up("lacks the segment")
@@ -479,6 +483,7 @@ class DamagedJournalTests(InstallationCase):
         self.assert_mail("ann inbox old", "ann inbox first")
         await self.assert_state(DatabaseState.WRITER)
 
+    @long_test
     async def test_object_store_that_fails_is_not_taken_for_damaged(self) -> None:
         await self.lose_database()
         self.break_objects("get")

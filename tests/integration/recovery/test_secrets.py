@@ -65,12 +65,14 @@ class BackupKeyTests(SecretCase):
 class SealingKeyTests(SecretCase):
     settings = SEALING_KEY
 
+    @long_test
     async def test_sealing_key_opens_the_secrets_and_no_object_reveals_an_address(self) -> None:
         await self.assert_secrets_return()
         for key, data in (await self.read_objects()).items():
             self.assertNotIn(ANN.encode(), data, key)
             self.assertNotIn(b"\x28\xb5\x2f\xfd", data[:4], key)
 
+    @long_test
     async def test_segment_that_was_changed_without_the_key_is_refused(self) -> None:
         await self.store.accounts.add_alias(self.ann, CARL)
         await self.write_journal()
@@ -89,6 +91,7 @@ class SealingKeyTests(SecretCase):
         await self.import_objects(accepts_missing_parts=True)
         self.assertIsNone(await self.read_password())
 
+    @long_test
     async def test_missing_sealing_key_is_named_and_nothing_counts_as_damaged(self) -> None:
         await self.lose_database()
         self.settings = ""

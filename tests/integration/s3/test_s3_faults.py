@@ -18,6 +18,7 @@ from sora.storage.s3 import requests
 from sora.storage.s3.client import S3ObjectStore
 from sora.storage.s3.refusal import S3Refused
 from tests.integration.s3.fake_s3 import ACCESS, REGION, SECRET, Chaos, Fault, Server, script
+from tests.long import long_test
 
 MEMBER = "domain/example.org/ab/abcdef.0123"
 
@@ -276,6 +277,7 @@ class FaultTests(S3Case):
         self.assertIsNone(await store.get("a"))
         self.assertEqual([verb for verb, _ in self.s3.requests], ["GET"])
 
+    @long_test
     @aio.returns_deferred
     async def test_s3_client_never_reports_success_for_an_incomplete_upload_under_random_faults(self) -> None:
         among = (Fault.UNAVAILABLE, Fault.INTERNAL, Fault.THROTTLED, Fault.RESET, Fault.WRONG_TAG, Fault.DROPPED)

@@ -7,6 +7,7 @@ from twisted.trial import unittest
 
 from sora.storage.s3.client import S3ObjectStore
 from tests.integration.s3 import s3_server
+from tests.long import long_test
 
 
 class MotoTests(unittest.TestCase):
@@ -26,6 +27,7 @@ class MotoTests(unittest.TestCase):
         self.assertEqual(await store.get("large"), data)
         self.assertEqual(await store.get_range("large", 5_242_870, 20), data[5_242_870:5_242_890])
 
+    @long_test
     async def test_deleting_more_keys_than_fit_one_s3_request_succeeds(self) -> None:
         store = await self.store()
         await store.put("one", b"1")

@@ -19,6 +19,7 @@ from sora.storage.s3.signing import S3Signer
 from tests.integration.s3.fake_s3 import ACCESS, DOCUMENTED_RIGHTS, REGION, SECRET, Fault, Refusal, script
 from tests.integration.s3.quirky_s3 import FakeResolver, Quirk, QuirkyServer
 from tests.integration.s3.test_s3_faults import S3Case
+from tests.long import long_test
 from tests.old_labels import LABEL, NAME
 
 DATA = b"From: a\r\n\r\nmail\r\n" * 10
@@ -258,6 +259,7 @@ class ListingTests(StoreCase):
             self.assertLessEqual(len(found), 20)
         return found
 
+    @long_test
     async def test_s3_client_lists_every_key_once_even_if_the_server_paginates_incorrectly(self) -> None:
         keys = self.store_keys()
         ways = (

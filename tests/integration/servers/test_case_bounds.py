@@ -72,6 +72,7 @@ class SlowReaderTests(ServiceTests):
         return before
 
     # Covers L10 of docs/develop/test-cases.md.
+    @long_test
     async def test_server_pauses_output_until_a_slow_client_catches_up(self) -> None:
         await in_thread(self.answers.deliver, message("large", LARGE))
         client = await deferToThread(SlowReader, self.answers)
@@ -104,6 +105,7 @@ class SlowReaderTests(ServiceTests):
         self.assertLess(await self.wait_for_writes_to_stop(), KERNEL_MAX)
 
     # Covers L10 of docs/develop/test-cases.md.
+    @long_test
     async def test_large_fetch_response_is_written_in_pieces(self) -> None:
         await in_thread(self.answers.deliver, message("large", 10 * LARGE))
         client = await deferToThread(SlowReader, self.answers)
@@ -120,6 +122,7 @@ class LoginStormTests(ServiceTests):
     """Everyone signs in at once, as after a proxy's restart."""
 
     # Covers L13 of docs/develop/test-cases.md.
+    @long_test
     async def test_burst_of_logins_is_queued_and_does_not_block_the_event_loop(self) -> None:
         small = "[auth]\nhashing_threads = 1\nhashing_queue = 8\nthrottle = false\n"
         _, answers = await self.start(self.text().replace("[auth]\n", small))

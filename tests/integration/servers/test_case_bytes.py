@@ -4,6 +4,7 @@ from twisted.internet import reactor
 
 from tests.dialogs.world import TcpDialogServer
 from tests.integration.database import DatabaseTests
+from tests.long import long_test
 from tests.property import bytes_kept
 from tests.property.odd_mail import corpus
 
@@ -14,6 +15,7 @@ class BytesInPostgresTests(DatabaseTests):
     """The same check as in `tests.property.test_bytes`, with fewer messages."""
 
     # Covers V13 of docs/develop/test-cases.md.
+    @long_test
     async def test_delivered_and_appended_mail_is_fetched_unchanged(self) -> None:
         world = TcpDialogServer(self.store, bytes_kept.SCENE, reactor)
         await world.set_up()

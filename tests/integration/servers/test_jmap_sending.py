@@ -7,6 +7,7 @@ from typing import Any
 
 from tests.faults.test_case_relay import SmtpSink
 from tests.integration.serving import ANNA, HOST, PASSWORD, TIMEOUT, ServiceTests, in_thread
+from tests.long import long_test
 
 TABLES = """
 [servers.http_user_api]
@@ -23,6 +24,7 @@ DRAFT = f"From: {ANNA}\r\nTo: zoe@example.net\r\nSubject: later\r\n\r\ntext\r\n"
 class JmapSendingTests(ServiceTests):
     """A relay on this host."""
 
+    @long_test
     async def test_delayed_jmap_submission_is_sent_exactly_once_after_a_server_restart(self) -> None:
         sink = SmtpSink(lambda: None)
         self.addCleanup(sink.server_close)

@@ -58,6 +58,7 @@ from tests.integration.cells.cells import CellTests
 from tests.integration.servers.ldap_server import SEARCHER, SECRET, SUFFIX, get_slapd
 from tests.integration.serving import ANNA, HOST, PASSWORD, ServiceTests, message
 from tests.integration.webmail.admin_page_user import KEY, TABLE, send
+from tests.long import long_test
 
 BEN, CY = "ben@example.org", "cy@example.org"
 NOWHERE = "ldap://127.0.0.1:1"
@@ -148,6 +149,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertEqual(await deferToThread(count_messages), [b"1"])
         self.assertEqual(len(await deferToThread(running.inbox)), 1)
 
+    @long_test
     async def test_disabled_entry_becomes_a_team_that_the_sync_leaves_alone(self) -> None:
         team = "support@example.org"
         self.add_person("ben")
@@ -163,6 +165,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertEqual(await find_own_addresses(self.accounts, ben, [team]), {team})
         self.assertIsNone(await self.sign_in(team, "support's wörd"))
 
+    @long_test
     async def test_alias_domain_of_the_directory_stays_if_its_removal_is_refused(self) -> None:
         sora, _ = await self.serve(self.make_text(), TABLE)
         await self.attach(self.make_text())
@@ -172,6 +175,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertEqual(answer[0], 409)
         self.assertEqual(await self.attached.domains.read_alias_domains(), {"example.org": "new.example"})
 
+    @long_test
     async def test_ldap_user_gets_rights_and_groups_before_the_first_sign_in(self) -> None:
         for name in ("ben", "cy", "di"):
             self.add_person(name)
@@ -187,6 +191,7 @@ class LdapDirectoryTests(DirectoryCase):
         )
         self.assertEqual((await provide_account(self.accounts, "di@example.org")).address, "di@example.org")
 
+    @long_test
     async def test_ldap_user_can_log_in_only_with_the_right_password(self) -> None:
         self.add_person("ben")
         self.add_person("anna")
@@ -212,6 +217,7 @@ class LdapDirectoryTests(DirectoryCase):
         now[0] += self.users.password_ttl
         self.assertIsNone(await self.sign_in(BEN, "ben's wörd"))
 
+    @long_test
     async def test_changing_an_ldap_password_ends_the_users_login_sessions(self) -> None:
         dn = self.add_person("ben")
         await self.attach(self.make_text())
@@ -241,6 +247,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertEqual((row.id, row.address, row.aliases), (account, CY, ("local@example.org",)))
         self.assertEqual((await self.sync()).changed, 0)
 
+    @long_test
     async def test_new_ldap_user_with_the_address_of_a_deleted_user_gets_a_new_account(self) -> None:
         dn = self.add_person("ben")
         self.add_person("cy")
@@ -255,6 +262,7 @@ class LdapDirectoryTests(DirectoryCase):
         former = await self.accounts.read_account(f"former-{old.id}@example.org")
         self.assertEqual((former.id, former.status, former.aliases), (old.id, AccountStatus.SUSPENDED, ()))
 
+    @long_test
     async def test_mail_for_the_successor_of_a_disabled_person_waits_for_the_sync(self) -> None:
         dn = self.add_person("ben")
         await self.attach(self.make_text())
@@ -268,6 +276,7 @@ class LdapDirectoryTests(DirectoryCase):
         await self.sync()
         self.assertNotEqual((await self.accounts.find_recipients([BEN]))[BEN].account, old)
 
+    @long_test
     async def test_reassigning_an_address_in_ldap_gives_the_new_owner_no_access_to_the_old_account(self) -> None:
         dn = self.add_person("ben")
         await self.attach(self.make_text())
@@ -285,6 +294,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertNotIn(await self.sign_in_with_token(BEN, "second"), (None, old))
         self.assertEqual(await self.sign_in_with_token(CY, "third"), old)
 
+    @long_test
     async def test_oauth_login_by_alias_fails_after_ldap_reassigns_the_alias(self) -> None:
         dn = self.add_person("ben")
         await self.attach(self.make_text())
@@ -318,6 +328,7 @@ class LdapDirectoryTests(DirectoryCase):
         user = await self.authenticator.sign_in(BEN, "ben's wörd", mechanism="HTTP", protocol=PAGE_PROTOCOL, peer="")
         self.assertEqual(user.account, account)
 
+    @long_test
     async def test_ldap_sync_does_not_take_over_an_administrator_account_or_a_mailing_list(self) -> None:
         self.add_person("anna")
         self.add_person("ben")
@@ -350,6 +361,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertEqual(len((await self.sync()).problems), 1)
         self.assertEqual((await self.accounts.read_account(BEN)).aliases, ())
 
+    @long_test
     async def test_ldap_sync_suspends_the_account_of_a_removed_user_until_the_user_returns(self) -> None:
         dn, *_ = [self.add_person(uid) for uid in ("ben", "cy", "di")]
         await self.attach(self.make_text("create_all = true"))
@@ -366,6 +378,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertEqual(await self.sync(), DirectorySyncReport(held=2, held_accounts=[BEN, "di@example.org"]))
         self.assertEqual((await self.sync(force=True)).suspended, 2)
 
+    @long_test
     async def test_administrator_cannot_open_the_account_of_a_disabled_ldap_user(self) -> None:
         dn = self.add_person("ben")
         await self.attach(self.make_text())
@@ -387,6 +400,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.slapd.change(dn, shadowExpire=[])
         self.assertIs(await account_operations.update_account(caller, activation), AccountStatus.ACTIVE)
 
+    @long_test
     async def test_administrator_neither_renames_an_ldap_user_nor_makes_a_local_account_for_one(self) -> None:
         self.add_person("ben")
         api = f'[servers.http_api]\naddr = "{HOST}:0"\napi_key = "{KEY}"\n'
@@ -417,6 +431,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertIn("size limit", await self.assert_deferred(self.sync()))
         self.assertIs((await self.accounts.read_account(BEN)).status, AccountStatus.SUSPENDED)
 
+    @long_test
     async def test_mail_to_an_unknown_address_is_deferred_while_the_ldap_server_is_down(self) -> None:
         self.add_person("ben")
         await self.attach(self.make_text(urls=[NOWHERE, self.slapd.url]))
@@ -431,6 +446,7 @@ class LdapDirectoryTests(DirectoryCase):
             await self.assert_deferred(self.sign_in(BEN, "ben's wörd"))
             self.assertEqual(await self.sign_in(BEN, app_password), account)
 
+    @long_test
     async def test_ldap_client_requires_a_trusted_certificate_that_matches_the_server_name(self) -> None:
         self.add_person("ben")
         trusted = {"starttls": True, "ca_file": str(self.slapd.certificate)}
@@ -441,6 +457,7 @@ class LdapDirectoryTests(DirectoryCase):
         await self.attach(self.make_text(**trusted))
         self.assertIsNotNone(await self.users.find_person(BEN))
 
+    @long_test
     async def test_ldap_sync_job_imports_user_attributes_and_nested_groups(self) -> None:
         dn = self.add_person("ben", cn="Ben Ö", roomNumber="2G")
         inner, outer = f"cn=Sales Team,{self.base}", f"cn=all,{self.base}"
@@ -471,6 +488,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertEqual((await self.sync()).changed, 1)
         self.assertEqual((await self.store.quotas.read_account_usage(account)).limits.storage, 5_000)
 
+    @long_test
     async def test_ldap_sync_creates_accounts_for_group_members_if_mail_is_forwarded_to_the_group(self) -> None:
         for name, uid in (("sales", "ben"), ("other", "cy")):
             self.slapd.add(f"cn={name},{self.base}", objectClass="groupOfNames", cn=name, member=self.add_person(uid))
@@ -480,6 +498,7 @@ class LdapDirectoryTests(DirectoryCase):
         forward = (await self.accounts.find_recipients([ANNA]))[ANNA].forward
         self.assertEqual([target.address for target in forward.targets if not target.is_group], [BEN])
 
+    @long_test
     async def test_ldap_sync_updates_group_memberships_even_for_deleted_or_disabled_users(self) -> None:
         ben, cy, di, ed = [self.add_person(uid) for uid in ("ben", "cy", "di", "ed")]
         group = f"cn=staff,{self.base}"
@@ -541,6 +560,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertEqual(dict(await grants.list_groups()), {"$board@example.org": (CY,), "$old@example.org": (BEN,)})
         self.assertEqual(await grants.find_group(id), "$old@example.org")
 
+    @long_test
     async def test_member_who_was_removed_in_sora_joins_again_as_soon_as_the_account_is_active(self) -> None:
         self.add_group("board", self.add_person("ben"))
         await self.attach(self.make_text("create_all = true", group_base=self.base))
@@ -562,6 +582,7 @@ class LdapDirectoryTests(DirectoryCase):
         review = await reviewer.review_forward(ForwardRow(targets=(group, *map(ForwardTarget, addresses))))
         return review.missed_members
 
+    @long_test
     async def test_list_names_the_members_whom_it_misses_until_it_reaches_them(self) -> None:
         members = [
             self.add_person("ben"),
@@ -584,6 +605,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertEqual((await self.sync()).held, 0)
         self.assertEqual(await self.list_missed_members(), ("cy@example.net", *outside))
 
+    @long_test
     async def test_new_list_names_members_without_accounts_and_the_sync_creates_them_in_linked_domains(self) -> None:
         self.add_group("staff", self.add_person("ben"), self.add_person("cy", mail="cy@example.net"))
         await self.attach_two_domains("")
@@ -594,6 +616,7 @@ class LdapDirectoryTests(DirectoryCase):
         await self.accounts.set_forward(self.account, ForwardRow(targets=(ForwardTarget("$staff@example.org"),)))
         self.assertEqual(((await self.sync()).created, await self.list_missed_members()), (1, ()))
 
+    @long_test
     async def test_account_follows_its_person_into_a_linked_domain_and_keeps_its_group(self) -> None:
         dn = self.add_person("ben")
         self.add_group("staff", dn)
@@ -607,6 +630,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertEqual((row.address, row.aliases), ("ben@example.net", ()))
         self.assertIn("$staff@example.org", await self.store.grants.list_memberships(row.id))
 
+    @long_test
     async def test_person_who_loses_the_address_in_an_unlinked_domain_leaves_it_without_rights(self) -> None:
         dn = self.add_person("ben")
         self.add_group("staff", dn)
@@ -619,6 +643,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertEqual((row.address, row.aliases), ("ben@example.net", ()))
         self.assertEqual(await self.store.grants.list_memberships(row.id), ["$staff@example.net"])
 
+    @long_test
     async def test_renamed_domain_may_stay_in_the_directory_and_the_parts_of_a_group_are_joined(self) -> None:
         self.add_group("staff", self.add_person("ben"), self.add_person("cy", mail="cy@example.net"))
         await self.attach_two_domains()
@@ -644,6 +669,7 @@ class LdapDirectoryTests(DirectoryCase):
             (await self.accounts.find_recipients(["di@example.org"]))["di@example.org"].address, "di@example.net"
         )
 
+    @long_test
     async def test_first_sync_links_the_groups_of_an_older_program_and_leaves_doubt_to_the_operator(self) -> None:
         ben, cy = self.add_person("ben"), self.add_person("cy")
         await self.attach(self.make_text("create_all = true"))
@@ -669,6 +695,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertEqual(len((await self.sync()).problems), 1)
         self.assertEqual((await grants.list_groups())[0], (names[0], (ANNA, CY)))
 
+    @long_test
     async def test_disabled_person_is_suspended_although_the_filter_and_the_groups_are_wrong(self) -> None:
         ben, _ = self.add_person("ben"), self.add_person("cy")
         await self.attach(self.make_text("create_all = true"))
@@ -705,6 +732,7 @@ class LdapDirectoryTests(DirectoryCase):
             await job.step()
             self.assertEqual(len(await self.users.links.find_holders([f"{uid}@example.org"])), 1)
 
+    @long_test
     async def test_person_who_is_disabled_before_the_first_mail_gets_no_account(self) -> None:
         dn = self.add_person("ben", **DISABLED)
         await self.attach(self.make_text())
@@ -721,6 +749,7 @@ class LdapDirectoryTests(DirectoryCase):
         await self.store.credentials.add(account, NewCredential(hash=hash, name="phone"), count_max=9)
         return password
 
+    @long_test
     async def test_disabled_person_leaves_and_returns_to_the_groups_without_the_old_passwords(self) -> None:
         dn = self.add_person("ben")
         self.add_group("board", dn)
@@ -750,6 +779,7 @@ class LdapDirectoryTests(DirectoryCase):
             await warn_of_next_sync(caller, [group], member)
             self.assertEqual(len(caller.notices), count, (group, member))
 
+    @long_test
     async def test_person_outside_the_filter_keeps_app_passwords_until_leave_after(self) -> None:
         self.add_person("ben")
         self.add_person("cy")
@@ -773,6 +803,7 @@ class LdapDirectoryTests(DirectoryCase):
         await self.sync()
         self.assertEqual([await self.sign_in(BEN, one) is None for one in (phone, "ben's wörd")], [True, False])
 
+    @long_test
     async def test_sync_changes_neither_a_team_nor_an_administrators_leaver(self) -> None:
         entries = self.add_person("ben"), self.add_person("cy")
         await self.attach(self.make_text("create_all = true"))
@@ -838,6 +869,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertGreater(user.generation, before.generation)
         self.assertEqual(user.generation, (await self.accounts.find_login_account(BEN)).generation)
 
+    @long_test
     async def test_log_says_why_the_directory_refuses_a_password(self) -> None:
         dn = self.add_person("ben")
         await self.attach(self.make_text())
@@ -861,6 +893,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.slapd.change(dn, userPassword="next")
         self.assertIsNotNone(await self.sign_in(BEN, "next"))
 
+    @long_test
     async def test_subtree_that_becomes_a_referral_suspends_nobody_until_the_operator_agrees(self) -> None:
         ben, cy, _ = [self.add_person(uid) for uid in ("ben", "cy", "di")]
         await self.attach(self.make_text("create_all = true"))
@@ -872,6 +905,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.slapd.admin.delete_s(cy)
         self.assertEqual((await self.sync()).suspended, 1)
 
+    @long_test
     async def test_account_stays_suspended_while_its_password_is_removed(self) -> None:
         dn, _ = self.add_person("ben", description="1"), self.add_person("cy")
         await self.attach(self.make_text("create_all = true"))
@@ -957,6 +991,7 @@ class SqlDirectoryTests(DirectoryCase):
 class OtherCellDirectoryTests(CellTests):
     """Postfix and verifying proxies sign in the accounts of all cells."""
 
+    @long_test
     async def test_sql_user_directory_can_check_who_owns_an_address_even_across_cells(self) -> None:
         name = self.databases["directory"]
         self.sql("directory", f"CREATE TABLE people AS SELECT text '1' AS id, text '{BEN}' AS address")
@@ -982,6 +1017,7 @@ class OtherCellDirectoryTests(CellTests):
             self.sql("directory", f"UPDATE people SET {change}")  # noqa: S608
             self.assertFalse(await users.confirm_address(login, BEN, b"of the next holder", accepts_alias=False))
 
+    @long_test
     async def test_new_person_gets_an_account_in_the_home_although_another_cell_has_the_catch_all(self) -> None:
         self.sql("directory", f"CREATE TABLE people AS SELECT unnest(ARRAY['{BEN}', '{CY}']) AS address")
         self.addCleanup(self.sql, "directory", "DROP TABLE people")
@@ -999,6 +1035,7 @@ class OtherCellDirectoryTests(CellTests):
         for address in (BEN, CY):
             self.assertFalse((await two.accounts.find_recipients([address]))[address].is_elsewhere)
 
+    @long_test
     async def test_parts_of_a_group_in_two_cells_have_one_permanent_id(self) -> None:
         name, group = self.databases["directory"], "$board@example.org"
         self.sql("directory", f"CREATE TABLE people AS SELECT unnest(ARRAY['{BEN}', '{CY}']) AS address")

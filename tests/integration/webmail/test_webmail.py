@@ -95,6 +95,7 @@ class ReadingTests(WebmailTests):
         while len(self.list_flags(mailbox)) != count:
             self.assertLess(time.monotonic(), deadline, f"{mailbox} never had {count} messages")
 
+    @long_test
     async def test_webmail_session_survives_a_page_reload_and_ends_at_sign_out(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.wait("document.activeElement.name === 'address'")
@@ -182,6 +183,7 @@ class ReadingTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_search_finds_words_in_the_message_body(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.answers.deliver(make_message("one", "There was a hippopotamus."))

@@ -205,6 +205,7 @@ class WebmailContactTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_user_can_import_contacts_and_then_edit_them(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()

@@ -4,6 +4,7 @@ import json
 from typing import Any
 
 from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser, write_import
+from tests.long import long_test
 
 MODULES = [
     "store.js",
@@ -167,6 +168,7 @@ SCRIPT = """Promise.all([%s]).then(async (modules) => {
 
 
 class HostileInputTests(WebmailTests):
+    @long_test
     async def test_webmail_does_not_let_hostile_html_break_out_of_the_quoted_text_in_a_reply(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser, write_import
+from tests.long import long_test
 
 EVENT = """BEGIN:VCALENDAR
 METHOD:CANCEL
@@ -114,6 +115,7 @@ class ModuleTests(WebmailTests):
             found = call("mail/search.js", "makeFilter", f"on:{day}")["conditions"][1]
             self.assertEqual(found, {"after": "2026-01-30T23:00:00Z", "before": "2026-01-31T23:00:00Z"}, day)
 
+    @long_test
     async def test_javascript_modules_of_the_webmail_parse_input_such_as_invitations_correctly(self) -> None:
         def visit(user: WebmailUser) -> None:
             page = urllib.request.urlopen(user.url).read().decode()  # noqa: S310  our own server

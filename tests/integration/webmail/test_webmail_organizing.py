@@ -287,6 +287,7 @@ class OrganizingTests(FolderTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_team_copy_reaches_no_colleague_and_undo_removes_no_other_message(self) -> None:
         def run(user: WebmailUser, code: str) -> object:
             modules = ", ".join(map(write_import, ("writing/team-copies.js", "jmap/connection.js")))

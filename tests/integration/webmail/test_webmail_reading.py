@@ -33,6 +33,7 @@ class SeveralTabsTests(WebmailTests):
         user.wait("document.activeElement.matches('.text')")
         user.browser.write("secret answer")
 
+    @long_test
     async def test_webmail_sign_out_clears_every_browser_tab_and_keeps_the_draft_on_the_server(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.begin_secret_draft(user)

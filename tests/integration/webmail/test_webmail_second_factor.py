@@ -21,6 +21,7 @@ def enter_password(user: WebmailUser) -> None:
 
 
 class WebmailSecondFactorTests(WebmailTests):
+    @long_test
     async def test_webmail_user_can_add_a_passkey_as_second_factor_and_sign_in_with_it(self) -> None:
         def visit(user: WebmailUser) -> None:
             browser, url = user.browser, user.url.replace(HOST, "localhost")

@@ -53,6 +53,7 @@ class SettingsTests(WebmailTests):
         user.wait(f"document.querySelector({json.dumps(selector)})")
         user.browser.run(TYPE % json.dumps([selector, value]))
 
+    @long_test
     async def test_webmail_user_can_set_up_a_working_filter_rule_and_vacation_reply(self) -> None:
         sink = SmtpSink(lambda: None)
         self.addCleanup(sink.server_close)

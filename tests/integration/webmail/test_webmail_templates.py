@@ -4,6 +4,7 @@ import json
 from typing import Any
 
 from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser, write_import
+from tests.long import long_test
 
 HOSTILE = '"><img src=x onerror="window.harm = 1"><script>window.harm = 1</script>&amp;\0'
 CASES: dict[str, tuple[str, Any]] = {
@@ -109,6 +110,7 @@ SCRIPT = """%s.then(({ html, svg, nothing, render, repeat, keyed, live, ref, cre
 
 
 class TemplateTests(WebmailTests):
+    @long_test
     async def test_webmail_templates_never_treat_a_value_as_markup(self) -> None:
         def visit(user: WebmailUser) -> None:
             for statement, (script, expected) in CASES.items():

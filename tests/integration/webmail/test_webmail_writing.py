@@ -262,6 +262,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_does_not_send_a_message_twice_if_the_server_response_is_lost(self) -> None:
         def lose_answer(user: WebmailUser) -> None:
             user.click("Reply")
@@ -489,6 +490,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_draft_survives_a_server_restart_and_a_page_reload(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()

@@ -32,6 +32,7 @@ from sora.storage.interfaces.accounts import AccountStatus, CredentialKind, Stor
 from sora.storage.interfaces.credentials import CredentialRow, NewCredential
 from sora.storage.interfaces.model import NewMailbox
 from tests.blocking_store import BlockingStore
+from tests.long import long_test
 from tests.unit.auth.issuer import LINK
 
 COST = 4
@@ -507,6 +508,7 @@ class PasswordInUseTests(LoginTestCase):
             self.clock.advance(interval)
             self.successResultOf(self.sign_in(password=password))
 
+    @long_test
     def test_repeated_logins_over_several_days_hash_the_password_only_once(self) -> None:
         for interval in (600, 1_800, 22 * 3_600):
             self.sign_in_repeatedly(interval=interval, days=3)

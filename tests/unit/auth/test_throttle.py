@@ -22,6 +22,7 @@ from sora.auth.throttle import (
     ThrottleFact,
     ThrottleRules,
 )
+from tests.long import long_test
 
 USER = "user@example.org"
 PEER = "192.0.2.7"
@@ -238,6 +239,7 @@ class BlockTests(unittest.SynchronousTestCase):
         self.clock.advance(1)
         self.assertFalse(self.blocked())
 
+    @long_test
     def test_retrying_the_same_wrong_password_for_weeks_does_not_block_the_user(self) -> None:
         for _ in range(14 * 24 * 60):
             self.assertEqual(self.throttle.record_failure(USER, PEER, "old"), [])
@@ -273,6 +275,7 @@ class BlockTests(unittest.SynchronousTestCase):
             self.throttle.record_success("mine@example.org", PEER)
         self.assertEqual([block.name for block in blocks], [""])
 
+    @long_test
     def test_network_is_not_blocked_if_many_of_its_users_retry_an_old_password(self) -> None:
         names = [f"user{number}@example.org" for number in range(500)]
         for name in names:

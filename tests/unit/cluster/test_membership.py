@@ -4,6 +4,7 @@ from twisted.trial import unittest
 
 from sora.cluster.members import MemberState
 from sora.cluster.membership_timing import MembershipTiming
+from tests.long import long_test
 from tests.unit.cluster.network import Faults, Network, Node
 
 LOSSY_NETWORK = Faults(loss=0.1, twice=0.2, delay=0.15)
@@ -31,6 +32,7 @@ class MembershipTests(unittest.SynchronousTestCase):
             self.assertLess(network.run(5.0, network.agree), 5.0, f"seed {seed}")
             self.assertEqual({one.membership.leader for one in nodes[1:]}, {"node-002"})
 
+    @long_test
     def test_lossy_network_does_not_cause_nodes_to_be_declared_dead(self) -> None:
         for seed in range(2):
             network, nodes = self.start_cluster(12, seed, LOSSY_NETWORK)

@@ -40,6 +40,7 @@ from sora.storage.interfaces.outbox import DsnOptions, NewOutgoing, OutboxState,
 from tests.blocking_store import BlockingStore
 from tests.contract.mail import message, new_body
 from tests.contract.outbox import outgoing
+from tests.long import long_test
 from tests.memory_objects import MemoryObjects
 from tests.metric_values import read_metric
 from tests.uncached_reader import UncachedBodyReader
@@ -333,6 +334,7 @@ class RelayTests(RelayTestCase):
 
     # ------------------------------------------------------------ the relay
 
+    @long_test
     def test_unreachable_relay_does_not_use_up_the_delivery_attempts_of_a_message(self) -> None:
         self.carrier.answer = lambda _: fail(CarrierUnreachable("connection refused", "4.4.1"))
         for number in range(3):

@@ -145,6 +145,7 @@ class HostileMailTests(unittest.SynchronousTestCase):
         self.describe(MIXED + message * 1_000, lines=6_000_000)
 
     # Covers L8 of docs/develop/test-cases.md.
+    @long_test
     def test_bodystructure_size_is_bounded_for_parts_with_many_mime_parameters(self) -> None:
         params = b"".join(b";a%d=\xff" % number for number in range(100))
         self.describe(MIXED + (b"--b\r\nContent-Type: text/plain" + params + b"\r\n\r\n") * 1_000, lines=3_000_000)

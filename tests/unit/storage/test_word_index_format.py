@@ -82,6 +82,7 @@ class WordIndexFormatTests(unittest.SynchronousTestCase):
         self.read_octets = 0
         return WordIndex(read)
 
+    @long_test
     def test_random_searches_find_the_same_with_and_without_an_index(self) -> None:
         self.patch(word_index, "_BLOCK_CHARACTERS", 40)
         self.patch(word_index, "_FRAME_POSITIONS", 16)

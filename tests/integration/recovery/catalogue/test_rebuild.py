@@ -98,6 +98,7 @@ class RebuildCase(DatabaseTests):
 
 
 class WholeBucketTests(RebuildCase):
+    @long_test
     async def test_everything_returns_as_by_the_release_that_wrote_the_bucket(self) -> None:
         await self.objects.put(f"journal/ab/{'ab' * 32}.01", b"no mail")
         catalogue = await self.objects.list_keys(prefix="catalogue/")
@@ -111,6 +112,7 @@ class WholeBucketTests(RebuildCase):
         self.assertEqual(summarize(await self.rebuild(dry_run=True)), EXPECTED["dry_run"])
         self.assertEqual((await self.describe(), await self.objects.list_keys()), ({}, before))
 
+    @long_test
     async def test_only_the_chosen_accounts_are_rebuilt(self) -> None:
         total = await self.rebuild(only=frozenset({ANNA, "dan@example.org"}))
         self.assertEqual(await self.describe(), {ANNA: ACCOUNTS[ANNA]})
@@ -133,6 +135,7 @@ class WholeBucketTests(RebuildCase):
 
 
 class OwnerTests(RebuildCase):
+    @long_test
     async def test_purged_account_stays_gone_even_if_its_record_is_left(self) -> None:
         await self.objects.put(f"catalogue/purged/{ACCOUNTS[OLGA]['permanent_id']}/9999999999.0", b"")
         await self.objects.put(f"catalogue/gone/{ACCOUNTS[OLGA]['permanent_id']}", b"")
@@ -150,6 +153,7 @@ class OwnerTests(RebuildCase):
         self.assertEqual(accounts[BOB]["mailboxes"], ACCOUNTS[BOB]["mailboxes"])
         self.assertIn([BOB, row.permanent_id], accounts[TEAM]["forward"])
 
+    @long_test
     async def test_renamed_account_in_advance_is_found_again(self) -> None:
         row = await self.create_in_advance(BOB)
         await self.rebuild(only=frozenset({BOB}))
@@ -159,6 +163,7 @@ class OwnerTests(RebuildCase):
         self.assertEqual((await self.rebuild(only=frozenset({BOB}))).messages, 0)
         self.assertEqual(list(await self.describe()), ["robert@example.org"])
 
+    @long_test
     async def test_passed_address_gets_only_the_mail_of_its_last_holder(self) -> None:
         for address in (DESK, PAT, SALES):
             await self.create_in_advance(address)
@@ -168,6 +173,7 @@ class OwnerTests(RebuildCase):
         self.assertEqual(await self.list_subjects(SALES), ["For the next holder of sales"])
         self.assertEqual((await self.describe())[PARKED], ACCOUNTS[PARKED])
 
+    @long_test
     async def test_account_that_another_cell_serves_is_reported_and_left_out(self) -> None:
         owner = ACCOUNTS[BOB]["permanent_id"]
         directory = mock.AsyncMock(**{"locate_accounts.return_value": {owner: AccountLocation(owner, BOB, "west")}})
@@ -221,6 +227,7 @@ class RepetitionTests(RebuildCase):
             self.assertEqual((total.messages, total.lost), (count, 0))
         self.assertEqual((await self.list_subjects(BOB))[2:], ["Single for Bob", "Late single for Bob"])
 
+    @long_test
     async def test_messages_whose_bodies_an_earlier_release_has_lacked_are_stored(self) -> None:
         *present, lacked = json.loads(zlib.decompress(await self.objects.get(BOBS_PART)))
         await self.objects.put(BOBS_PART, zlib.compress(json.dumps(present).encode()))
@@ -231,6 +238,7 @@ class RepetitionTests(RebuildCase):
 
 
 class DamageTests(RebuildCase):
+    @long_test
     async def test_missing_part_is_refused_until_the_operator_accepts_it(self) -> None:
         await self.objects.delete([BOBS_PART])
         total = await self.rebuild()

@@ -58,6 +58,7 @@ class UpgradeTests(InstallationCase):
         self.assertEqual(await list_catalogue_names(self.objects), [])
         await self.assert_state(DatabaseState.WRITER)
 
+    @long_test
     async def test_upgraded_server_removes_its_catalogue_only_after_the_first_base(self) -> None:
         await self.become_its_database()
         await self.open_writer().write_segment()
@@ -67,6 +68,7 @@ class UpgradeTests(InstallationCase):
         await self.run_watch()
         self.assertEqual(await list_catalogue_names(self.objects), [])
 
+    @long_test
     async def test_database_whose_mark_is_older_than_that_of_its_catalogue_waits(self) -> None:
         await self.become_its_database()
         self.sql("""UPDATE keys SET value = '{"mark": 1}' WHERE name = 'catalogue state'""")

@@ -8,6 +8,7 @@ from sora.certificates.pair import make_private_key
 from sora.config import location
 from sora.host.setup import dkim_keys, host, spam_filter
 from sora.net import dns_client
+from tests.long import long_test
 from tests.unit.admin.test_cli import CliTestCase
 
 _make_numbered_key = cache(lambda _: make_private_key("rsa-2048"))
@@ -57,6 +58,7 @@ class DkimTests(DkimCase):
         self.published = {record.name: [record.text] for record in dkim_keys.list_records("example.org")}
         self.assertEqual(self.activate().exit_code, 0)
 
+    @long_test
     def test_new_key_does_not_sign_while_the_dns_lacks_it_or_has_another_one(self) -> None:
         shown = self.run_ok("dkim", "prepare", "example.org")
         self.assertEqual(self.run_ok("dkim", "prepare", "example.org"), shown)
@@ -67,6 +69,7 @@ class DkimTests(DkimCase):
         self.assertIn("another key", self.activate().stderr)
         self.assertEqual(self.read_selectors(), "example.org sora\n")
 
+    @long_test
     def test_published_key_signs_and_its_predecessor_stays_until_the_next_change(self) -> None:
         self.replace_key()
         self.assertEqual(self.read_selectors(), "example.org sora2\n")
@@ -76,6 +79,7 @@ class DkimTests(DkimCase):
         self.replace_key()
         self.assertEqual(self.list_key_files(), ["example.org.sora2.key", "example.org.sora3.key"])
 
+    @long_test
     def test_quickstart_after_a_restore_derives_the_selector_from_the_keys(self) -> None:
         self.replace_key()
         for name in ("example.org.sora.key", spam_filter.SELECTOR_TABLE):
@@ -85,6 +89,7 @@ class DkimTests(DkimCase):
             (self.read_selectors(), self.list_key_files()), ("example.org sora2\n", ["example.org.sora2.key"])
         )
 
+    @long_test
     def test_account_that_cannot_read_the_keys_gets_the_same_records(self) -> None:
         self.run_ok("dkim", "prepare", "example.org")
         records = dkim_keys.list_records("example.org")

@@ -5,6 +5,7 @@ import json
 from sora.core.errors import DatabaseUnavailable
 from sora.protocols.sasl.passwords import hash_password, verify_password
 from sora.storage.interfaces.accounts import AccountStatus, LoginAccount
+from tests.long import long_test
 from tests.unit.admin.test_cli import USER, CliTestCase
 
 ANN = "ann@example.com"
@@ -137,6 +138,7 @@ class ImportTests(CliTestCase):
         told = json.loads(result.stdout)
         self.assertEqual((told["created"], [one["line"] for one in told["not_taken"]]), (1, [2]))
 
+    @long_test
     def test_passwd_import_can_be_completed_by_a_second_run_after_a_database_outage(self) -> None:
         text = "".join(f"u{number}@example.com:{{PLAIN}}x\n" for number in range(40))
         accounts = self.storage.store.accounts

@@ -210,6 +210,7 @@ class FileTests(CliTestCase):
         self.assertIn("[servers.lmtp] at /var/spool/postfix/sora/lmtp", lacking)
         self.assertEqual(len(lacking), 8)
 
+    @long_test
     def test_quickstart_writes_all_required_settings_for_every_combination_of_optional_services(self) -> None:
         for parts in ServiceParts.list_all():
             with self.subTest(parts=parts):

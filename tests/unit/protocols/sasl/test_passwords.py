@@ -8,6 +8,7 @@ from twisted.trial import unittest
 
 from sora.core.limits import PASSWORD_MAX
 from sora.protocols.sasl import crypts, passwords
+from tests.long import long_test
 
 COST = 4
 PASSWORD = b"correct horse"
@@ -106,6 +107,7 @@ class VerifyTests(unittest.SynchronousTestCase):
             for wrong in (b"", b"correct hors", b"correct horse ", b"Correct horse", b"correct horse\0"):
                 self.assertFalse(passwords.verify_password(wrong, hash), name)
 
+    @long_test
     def test_doveadm_password_hashes_work_unless_their_scheme_is_explicitly_refused(self) -> None:
         for hash in DOVECOT.split():
             self.assertIsNone(passwords.find_problem(hash), hash)

@@ -84,6 +84,7 @@ class RandomArgumentTests(JmapTestCase):
             return {self.chance.choice(ids): {self.chance.choice(self.names): self.value() for _ in range(3)}}
         return self.value()
 
+    @long_test
     def test_jmap_methods_with_random_arguments_cause_no_server_error(self) -> None:
         for _ in range(self.call_count):
             name = self.chance.choice([name for name in METHODS if name != "Core/echo"])

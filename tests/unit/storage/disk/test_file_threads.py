@@ -9,6 +9,7 @@ from twisted.trial import unittest
 
 from sora.aio import gather, sleep
 from sora.storage.disk.file_threads import FileThreads
+from tests.long import long_test
 
 
 class ThreadsTests(unittest.TestCase):
@@ -48,6 +49,7 @@ class ThreadsTests(unittest.TestCase):
 class ShutdownTests(unittest.SynchronousTestCase):
     """A process that forgets to close them."""
 
+    @long_test
     def test_file_thread_pool_ends_with_the_reactor_even_if_it_was_never_stopped(self) -> None:
         program = (
             "from twisted.internet import reactor\n"

@@ -17,6 +17,7 @@ from sora.storage.s3 import http
 from sora.storage.s3.client import S3ObjectStore
 from sora.storage.s3.requests import BREAKER_PAUSE_MAX
 from sora.storage.s3.stalls import RESENDS_AT_START
+from tests.long import long_test
 
 Script = list[tuple[float, bytes]]
 """The pieces of a response, each with the seconds after the request at which it arrives."""
@@ -207,6 +208,7 @@ class OutageTests(ScriptedS3Case):
 
 
 class ThrottlingTests(ScriptedS3Case):
+    @long_test
     def test_half_a_minute_of_throttling_fails_nothing_and_gets_few_requests(self) -> None:
         for refusal in (SLOW_DOWN, make_error(429), make_error(503, fields="Retry-After: 1\r\n")):
             self.setUp()
@@ -219,6 +221,7 @@ class ThrottlingTests(ScriptedS3Case):
         self.assertEqual(self.wait_for(self.read()), [b"ok"])
         self.assertAlmostEqual(self.sent_at[1], 30.05)
 
+    @long_test
     def test_throttling_without_end_fails_the_whole_queue_soon_after_the_deadline(self) -> None:
         self.respond = lambda _: SLOW_DOWN
         reads = [read for account in range(150) for read in self.read(account=account)]

@@ -22,6 +22,7 @@ from sora.servers.jmap.calls import budget
 from sora.servers.jmap.calls.budget import SMALL_READING_MAX, AccountTurns, RequestBudget
 from sora.servers.jmap.calls.kept_queries import KeptQueries
 from sora.servers.jmap.email import emails
+from tests.long import long_test
 from tests.memory_objects import MemoryObjects
 from tests.unit.servers.jmap.jmap_case import CORE, JmapTestCase
 from tests.unit.servers.jmap.push.test_websocket import WebSocketClient
@@ -148,6 +149,7 @@ class SpendingTests(BudgetTestCase):
         self.method("Blob/get", ids=[blob], properties=["digest:sha-512"] * 1_000)
         self.assertEqual(seen, [("digest:sha-512",)])
 
+    @long_test
     def test_jmap_call_with_too_many_ids_or_json_keys_is_refused_during_parsing(self) -> None:
         names = [f"M{number}" for number in range(JMAP_OBJECT_VALUES_MAX + 1)]
         calls: list[tuple[str, dict[str, Any]]] = [
