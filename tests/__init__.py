@@ -1,6 +1,7 @@
 """The tests."""
 
 import gc
+import os
 import sys
 
 # Looking for garbage after each 700 objects, as Python does, takes a twentieth of the time of tests.
@@ -12,7 +13,16 @@ if "twisted.trial" in sys.modules:
     from hypothesis.configuration import set_hypothesis_home_dir
     from hypothesis.internal.conjecture import providers
     from hypothesis.internal.constants_ast import Constants
+    from twisted.python.failure import Failure
     from twisted.trial import _synctest
+    from twisted.trial._dist.managercommands import TestWrite
+    from twisted.trial._dist.workerreporter import WorkerReporter
+
+    from tests.host_guard import install_guard, revoke_programs
+
+    install_guard()
+    # Tests bring their own authorities. Loading those of the host would take 30 ms for each TLS client.
+    os.environ["SSL_CERT_FILE"] = os.devnull
 
     # Hypothesis would read every loaded module for values to try. That takes long, and its examples would depend on
     # the tests that ran before in the same process.
@@ -23,6 +33,9 @@ if "twisted.trial" in sys.modules:
     # the filters of warnings.
     _synctest._setWarningRegistryToNone = lambda modules: None
 
+    # A worker would read the answer to each line of its log byte by byte.
+    TestWrite.requiresAnswer = False
+
     _get_class_skip = _synctest.SynchronousTestCase.getSkip
 
     def _get_skip(test: _synctest.SynchronousTestCase) -> tuple[bool, str | None]:
@@ -31,3 +44,20 @@ if "twisted.trial" in sys.modules:
         return _get_class_skip(test) if reason is None else (True, reason)
 
     _synctest.SynchronousTestCase.getSkip = _get_skip
+
+    _run_test = _synctest.SynchronousTestCase.run
+
+    def _run_without_earlier_programs(test: _synctest.SynchronousTestCase, result: object) -> None:
+        revoke_programs()
+        _run_test(test, result)
+
+    _synctest.SynchronousTestCase.run = _run_without_earlier_programs
+
+    _get_frames = WorkerReporter._getFrames
+
+    def _list_frames(reporter: WorkerReporter, failure: Failure) -> list[str]:
+        """Return the traceback of a failure. Trial drops that of an asynchronous test."""
+        traceback = getattr(failure.value, "__traceback__", None)
+        return _get_frames(reporter, failure if failure.frames else Failure(failure.value, failure.type, traceback))
+
+    WorkerReporter._getFrames = _list_frames

@@ -40,8 +40,8 @@ LOG_FOLDER: Final = "trial"
 FAILED_LOGS: Final = Path("_trial_temp_failed")
 """The folder in the checkout that gets the logs of a failed run."""
 MEMORY_FOLDER: Final = Path("/dev/shm")
-MEMORY_NEEDED: Final = 6 << 30
-"""Octets that must be free in `MEMORY_FOLDER`: three times what the whole suite uses."""
+MEMORY_NEEDED: Final = 3 << 30
+"""Octets that must be free in `MEMORY_FOLDER`: `make test` uses a third of that on two processors."""
 DIRECTORY_PREFIX: Final = "sora-run-"
 NAMESPACE_PREFIX: Final = "netns-"
 """The prefix of files in the directory that name the network namespaces of the run."""

@@ -1,31 +1,33 @@
 """Runs tests on all processors: `python -m tests.run --temp-directory DIR [NAME ...]`.
 
 Each of trial's workers gets whole modules, so that the tests of a module share what they need to start only once. If
-there are fewer modules than processors, they get classes. The output has the time of each module, the slowest tests,
-and trial's summary.
+there are fewer modules than processors, they get classes. `report.py` writes the output.
 """
 
 import argparse
+import gc
 import os
 import signal
+import subprocess
 import sys
 import time
-from collections import Counter, deque
+from collections import deque
 from collections.abc import Iterable
 from typing import Any, Final
 
 from hypothesis import strategies
 from twisted.internet import process, reactor
 from twisted.python.reflect import namedObject, qual
-from twisted.trial import reporter
 from twisted.trial._asyncrunner import _iterateTests
 from twisted.trial._dist import worker as trial_worker
 from twisted.trial._dist.distreporter import DistReporter
 from twisted.trial._dist.disttrial import DistTrialRunner
 from twisted.trial.runner import ErrorHolder, TestLoader, TestSuite
 
+from tests.host_guard import install_guard
 from tests.long import is_long_test
 from tests.related import find_related_tests
+from tests.report import ProgressReporter
 
 SLOW_PACKAGES: Final = ("tests.faults", "tests.integration", "tests.contract", "tests.dialogs", "tests.property")
 """Packages that start first, so that all processors are busy until the end."""
@@ -35,10 +37,13 @@ QUICK_PACKAGES: Final = (
     "tests.contract.test_postgres_store",
 )
 """Packages that end within a minute on two processors."""
-EXTRA_WORKERS: Final = 3
-"""Workers beyond the number of processors, because tests also wait for servers, disks and timeouts."""
+EXTRA_WORKERS: Final = 1
+"""Workers beyond the number of processors, because tests also wait for servers and disks."""
+LONG_EXTRA_WORKERS: Final = 3
+"""The same for the long tests, which also wait for timeouts."""
+WORKERS_MAX: Final = 8
+"""Each worker has its own PostgreSQL, and all must fit into the memory of an ordinary computer."""
 PROCESSORS: Final = len(os.sched_getaffinity(0))
-SLOWEST_COUNT: Final = 15
 WORKER_END_TIMEOUT: Final = 20.0
 """Seconds that workers have to end after the last test. Threads of a failed test may prevent it."""
 
@@ -56,7 +61,6 @@ class TimingReporter(DistReporter):
 
     def __init__(self, original: Any) -> None:
         super().__init__(original)
-        self.durations: dict[str, float] = {}
         self._started: dict[str, float] = {}
 
     def startTest(self, test: Any) -> None:  # noqa: N802
@@ -64,7 +68,7 @@ class TimingReporter(DistReporter):
         super().startTest(test)
 
     def stopTest(self, test: Any) -> None:  # noqa: N802
-        self.durations[test.id()] = time.monotonic() - self._started.pop(test.id())
+        self.original.durations[test.id()] = time.monotonic() - self._started.pop(test.id())
         super().stopTest(test)
 
 
@@ -79,19 +83,12 @@ class ModuleRunner(DistTrialRunner):
             # Trial gives the same iterator to all workers.
             modules = self.__dict__["modules"] = deque(group_tests(list(testCases)))
         while modules:
-            name, tests = modules.popleft()
-            start = time.monotonic()
+            _, tests = modules.popleft()
             await super()._driveWorker(result, tests, worker)
-            self.stream.write(f"{time.monotonic() - start:7.1f} s  {name}, {len(tests)} tests\n")
-            self.stream.flush()
 
     def writeResults(self, result: Any) -> None:  # noqa: N802
-        """Write the slowest tests and trial's summary, and end the workers that remain."""
-        self.stream.write("\nThe slowest tests:\n")
-        for name, seconds in Counter(result.durations).most_common(SLOWEST_COUNT):
-            self.stream.write(f"{seconds:7.1f} s  {name}\n")
+        """Write the summary, and end the workers that remain."""
         super().writeResults(result)
-        self.stream.flush()
         reactor.callLater(WORKER_END_TIMEOUT, _kill_workers)
 
 
@@ -130,14 +127,24 @@ def main(arguments: list[str]) -> int:
     trial_worker.namedObject = find_error_class
     parser = argparse.ArgumentParser(prog="python -m tests.run", description="Run tests on all processors.")
     parser.add_argument("--temp-directory", required=True, help="the folder for trial's files")
-    parser.add_argument("--jobs", type=int, default=PROCESSORS + EXTRA_WORKERS, help="workers (default: %(default)s)")
+    parser.add_argument("--jobs", type=int, help="the number of workers")
     parser.add_argument("--long", action="store_true", help="run the long tests instead of the others")
     parser.add_argument("--quick", action="store_true", help="run the quick packages")
     parser.add_argument("--for", action="append", default=[], dest="files", help="run the tests of a source file")
+    parser.add_argument("--no-skips", action="store_true", help="count a skipped test as a failure")
+    parser.add_argument("--slowest", type=int, default=0, metavar="N", help="print the times of the N slowest tests")
     parser.add_argument("names", nargs="*", help="packages, modules, classes or tests (all)")
     options = parser.parse_args(arguments)
+    install_guard()
     names = [*options.names, *find_related_tests(options.files), *(QUICK_PACKAGES if options.quick else ())]
+    if not names:
+        # This takes several seconds on one processor, while the tests are loaded on another.
+        command = [sys.executable, "-c", "from tests.integration.database import server; server()"]
+        subprocess.Popen(command, stderr=subprocess.DEVNULL)
+    gc.disable()
     named = [test for name in names or ["tests"] for test in load_tests(name)]
+    gc.freeze()
+    gc.enable()
     # A module that cannot be imported is an `ErrorHolder`, which fails in each kind of run.
     tests = [test for test in named if isinstance(test, ErrorHolder) or is_long_test(test) == options.long]
     if len(tests) < len(named):
@@ -146,9 +153,11 @@ def main(arguments: list[str]) -> int:
     if not tests:
         sys.stdout.write("No test was run.\n")
         return 1
+    jobs = options.jobs or min(PROCESSORS + (LONG_EXTRA_WORKERS if options.long else EXTRA_WORKERS), WORKERS_MAX)
+    reporter = ProgressReporter(sys.stdout, len(tests), may_skip=not options.no_skips, slowest_count=options.slowest)
     runner = ModuleRunner(
-        reporter.Reporter,
-        min(options.jobs, len(group_tests(tests))),
+        lambda *_, **__: reporter,
+        min(jobs, len(group_tests(tests))),
         [],
         reactor=reactor,
         stream=sys.stdout,

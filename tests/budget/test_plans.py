@@ -223,6 +223,11 @@ class CheckConstraintTests(DatabaseTests):
 class QueueTests(DatabaseTests):
     """The upload queue, which is usually empty but long after a burst of mail."""
 
+    async def _set_up(self) -> None:
+        # The plan depends on the pages that earlier tests have left in the table and its index.
+        server().drop_recycled()
+        await super()._set_up()
+
     async def test_upload_job_reads_few_rows_from_a_long_queue(self) -> None:
         self.sql(BURST)
         self.sql("DELETE FROM staged_bodies WHERE body_id < 1000")

@@ -39,7 +39,6 @@ class ReferenceCycleTests(unittest.SynchronousTestCase):
         reactor: Any = self.servers.clock
         reactor.addReader = reactor.removeReader = reactor.addWriter = reactor.removeWriter = lambda selectable: None
         self.authenticator = self.servers.authenticators()
-        gc.collect()
         gc.disable()
         self.addCleanup(gc.enable)
 

@@ -5,15 +5,17 @@ import os
 import pwd
 import re
 import shlex
-import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from hashlib import sha256
 from pathlib import Path
 from typing import Any
+from unittest import SkipTest
 
 import attrs
+
+from tests.needs import require
 
 _CONFIGURATION = """
 base_dir = {directory}/run
@@ -34,12 +36,12 @@ namespace inbox {{
 """
 
 
-def explain_missing_dovecot() -> str:
-    """Return why the tests cannot use Dovecot here; an empty text if they can."""
-    if shutil.which("doveadm") is None:
-        return "dovecot is not installed"
+def require_dovecot() -> None:
+    """Skip the running test unless Dovecot 2.3 is installed."""
+    require("dovecot")
     version = subprocess.run(["dovecot", "--version"], check=False, capture_output=True, text=True, timeout=30).stdout
-    return "" if version.startswith("2.3.") else f"dovecot {version.split(' ')[0]} is not 2.3"
+    if not version.startswith("2.3."):
+        raise SkipTest(f"dovecot {version.split(' ')[0]} is not 2.3")
 
 
 @attrs.frozen

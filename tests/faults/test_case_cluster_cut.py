@@ -21,6 +21,7 @@ from sora.app.control.client import ServerNotRunning, send_control_request
 from sora.core.process_requests import CLUSTER_STATUS, CONNECTIONS_KICK
 from tests.faults.network_hosts import NetworkHosts, can_create_hosts
 from tests.long import long_test
+from tests.needs import require
 
 CHECKOUT: Final = Path(__file__).resolve().parents[2]
 PORT, BACKEND_PORT = 1143, 1430
@@ -101,11 +102,12 @@ class Client:
 class ClusterPartitionTests(unittest.TestCase):
     """Five hosts as network namespaces."""
 
-    if not can_create_hosts():
-        skip = "network namespaces need root"
     timeout = 900
 
     def setUp(self) -> None:
+        require("ip", "root")
+        if not can_create_hosts():
+            raise unittest.SkipTest("no network namespaces can be made here")
         self.hosts = NetworkHosts("gs", 5)
         self.addCleanup(self.hosts.close)
         made = tempfile.TemporaryDirectory()

@@ -10,10 +10,11 @@ import tempfile
 import time
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from typing import Any
 
 from twisted.internet.threads import deferToThread
 
-from tests.faults.dovecot_process import DovecotProcess, explain_missing_dovecot
+from tests.faults.dovecot_process import DovecotProcess, require_dovecot
 from tests.integration.admin.test_admin import USER, AdminCase
 from tests.long import long_test
 
@@ -53,8 +54,10 @@ class DovecotTests(AdminCase):
     """Import from Dovecot and export to it."""
 
     timeout = 1800
-    if why := explain_missing_dovecot():
-        skip = why
+
+    def setUp(self) -> Any:
+        require_dovecot()
+        return super().setUp()
 
     async def run_with_kills(self, *arguments: str, code: int = 0) -> int:
         """Run a command, killing it a little later each time, until it finishes; return the number of runs."""

@@ -1,10 +1,10 @@
 """After quickstart, the real Postfix and Rspamd send and sign only what passes the outgoing gate."""
 
 from tests.integration.clients.bare_host import make_isolated_command
-from tests.integration.clients.lab import require_programs
 from tests.integration.clients.programs import BIN, run
 from tests.integration.clients.test_quickstart import LIMIT, BareHostTestCase
 from tests.long import long_test
+from tests.needs import require
 
 # The operator has changed the configuration. Rspamd asks no other host, and compiles no patterns.
 SIGNING = r"""
@@ -58,6 +58,6 @@ class ForgeryTests(BareHostTestCase):
     maxDiff = None
 
     def test_mail_sent_through_postfix_gets_a_dkim_signature_only_if_the_sender_is_verified(self) -> None:
-        require_programs(("rspamd", "redis-server"))
+        require("rspamd", "redis-server")
         done = run("env", f"BIN={BIN}", *make_isolated_command(self.folder, "sh", "-c", SIGNING), timeout=LIMIT)
         self.assertEqual(done.stdout.partition("--- checks\n")[2], OUTCOMES)

@@ -25,6 +25,7 @@ from tests.faults.clients import NoAnswer
 from tests.faults.environment import PASSWORD, Layout
 from tests.faults.kill import USERS, KillRun
 from tests.long import long_test
+from tests.needs import require
 
 DISK = "200m"
 MEMORY_SHORTAGES = ((16 << 20, 24 << 20), (1 << 20, 1 << 20), (20 << 20, 6 << 20), (0, 60_000), (40 << 20, 10 << 20))
@@ -53,6 +54,7 @@ class FullDiskTests(unittest.TestCase):
     def setUp(self) -> None:
         self.disk = Path(tempfile.mkdtemp(prefix="sora-faults-disk-"))
         self.addCleanup(shutil.rmtree, self.disk, True)
+        require("mount", "root")
         mount = ["mount", "-t", "tmpfs", "-o", f"size={DISK},mode=755", "tmpfs", str(self.disk)]
         if subprocess.run(mount, capture_output=True, check=False).returncode:
             raise unittest.SkipTest("no disk can be mounted here")

@@ -3,10 +3,10 @@
 import sys
 
 from tests.integration.clients.bare_host import make_isolated_command
-from tests.integration.clients.lab import require_programs
 from tests.integration.clients.programs import BIN, run
 from tests.integration.clients.test_quickstart import LIMIT, BareHostTestCase
 from tests.long import long_test
+from tests.needs import require
 
 EXCHANGE = """
 import smtplib, socket
@@ -73,7 +73,7 @@ trap - EXIT
 @long_test
 class SenderRewritingTests(BareHostTestCase):
     def test_bounce_of_forwarded_mail_reaches_the_original_sender_through_srs(self) -> None:
-        require_programs(("postsrsd",))
+        require("postsrsd")
         variables = (f"BIN={BIN}", f"PYTHON={sys.executable}", f"EXCHANGE={EXCHANGE}")
         output = run("env", *variables, *make_isolated_command(self.folder, "sh", "-c", SCRIPT), timeout=LIMIT).stdout
         self.assertRegex(output, r"forwarded SRS0=\S+=far.example=Bob@mail.example.org eve@far.example\n")

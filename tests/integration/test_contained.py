@@ -2,6 +2,7 @@
 
 import fcntl
 import os
+import shlex
 import signal
 import subprocess
 import sys
@@ -59,9 +60,10 @@ class ContainedTests(unittest.SynchronousTestCase):
             run.wait(60)
             self.assertEqual((find_processes(directory), list(self.temporary.iterdir())), ([], []))
 
+    @long_test
     def test_sigint_to_the_make_command_ends_all_processes_of_a_test_run(self) -> None:
         makefile = self.temporary / "Makefile"
-        makefile.write_text(f"run:\n\t@exec {' '.join(CONTAINED)} $(COMMAND)\n")
+        makefile.write_text(f"run:\n\t@exec {shlex.join(CONTAINED)} $(COMMAND)\n")
         script = self.temporary / "script"
         script.write_text("sleep 600 & echo $TMPDIR; wait\n")
         run = self.start(f"COMMAND=sh {script}", by=("make", "--silent", "--file", str(makefile), "run"))
@@ -72,6 +74,7 @@ class ContainedTests(unittest.SynchronousTestCase):
         run.wait(60)
         self.assertEqual((find_processes(directory), directory.exists()), ([], False))
 
+    @long_test
     def test_test_runner_cleans_up_after_a_killed_earlier_run(self) -> None:
         run, directory = self.start_waiting_run()
         [watcher] = [pid for pid in find_processes(self.temporary) if _watches(pid, directory)]

@@ -1,7 +1,6 @@
 """Tests of the wheel: its content, that it works without the checkout, and that it is reproducible."""
 
 import atexit
-import importlib.util
 import os
 import shutil
 import subprocess
@@ -12,6 +11,7 @@ from pathlib import Path
 
 from twisted.trial import unittest
 
+from tests.host_guard import HOST_PATH
 from tests.long import long_test
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -31,19 +31,13 @@ BUILD_TIMESTAMP = "1700000000"
 """The build timestamp, which `make wheel` takes from the commit."""
 
 
-def _missing() -> str:
-    """Return the skip reason if build tools are missing."""
-    absent = [name for name in ("build", "setuptools") if importlib.util.find_spec(name) is None]
-    return f"{' and '.join(absent)} not installed" if absent else ""
-
-
 def run_python(*arguments: str, cwd: Path, path: str = "", **variables: str) -> str:
     """Run Python with further environment variables, and return its stdout and stderr."""
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTHON")}
     done = subprocess.run(
         [sys.executable, *arguments],
         cwd=cwd,
-        env={**environment, "PYTHONPATH": path, "SOURCE_DATE_EPOCH": BUILD_TIMESTAMP, **variables},
+        env={**environment, "PATH": HOST_PATH, "PYTHONPATH": path, "SOURCE_DATE_EPOCH": BUILD_TIMESTAMP, **variables},
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
@@ -77,9 +71,6 @@ def _pack() -> Path:
 @long_test
 class WheelTests(unittest.SynchronousTestCase):
     """Built from a copy, without network."""
-
-    if _missing():
-        skip = _missing()
 
     def setUp(self) -> None:
         if not _packed:

@@ -12,6 +12,7 @@ import socket
 import sys
 from collections.abc import Callable
 from importlib import import_module
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final, NoReturn
 
@@ -20,6 +21,7 @@ from twisted.plugin import getPlugins
 
 import sora
 from sora.app.processes import parsing_process
+from tests.host_guard import PROGRAMS_VARIABLE, install_guard
 from tests.integration.clients.programs import die_with_parent
 
 PROGRAMS: Final = {
@@ -144,6 +146,8 @@ def serve_parsing_orders() -> NoReturn:
 def _import_programs() -> None:
     """Import the programs and all that they need, except the reactor, which each process installs itself."""
     modules = [module.name for module in pkgutil.walk_packages(sora.__path__, "sora.")]
+    if find_spec("ldap") is None:
+        modules.remove("sora.directory.ldap_driver")
     for name in (*modules, "twisted.internet.default", *(place.partition(":")[0] for place in PROGRAMS.values())):
         import_module(name)
     list(getPlugins(IServiceMaker))
@@ -176,6 +180,8 @@ if __name__ == "__main__":
     atexit.register(_skip_destruction)
     gc.disable()
     _import_programs()
+    if PROGRAMS_VARIABLE in os.environ:
+        install_guard()
     gc.collect()
     gc.freeze()
     _run_program(ProgramTemplate(socket.socket(fileno=int(sys.argv[1]))).serve() or sys.exit)

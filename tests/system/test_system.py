@@ -1,27 +1,25 @@
 """Short seeds of the test of the whole system. `make faults` runs long ones."""
 
-import importlib.util
-import shutil
 import subprocess
 import sys
 
 from twisted.trial import unittest
 
 from tests.integration.clients.programs import CHECKOUT
-from tests.integration.servers.ldap_server import SLAPD
 from tests.long import long_test
+from tests.needs import require
 from tests.system.run import shrink_steps
 
 
 class SeedTests(unittest.SynchronousTestCase):
     def assert_no_findings(self, *seeds: str, step_count: int) -> None:
         """Take the first steps of some seeds."""
-        if not (shutil.which("cc") and SLAPD.exists() and importlib.util.find_spec("ldap")):
-            raise unittest.SkipTest("needs a C compiler, slapd and python-ldap")
+        require("cc", "python-ldap", "slapd", "openssl")
         command = [sys.executable, "-m", "tests.system", *seeds, f"--steps={step_count}", "--shrink=0"]
         done = subprocess.run(command, cwd=CHECKOUT, capture_output=True, text=True, timeout=1_200, check=False)
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
 
+    @long_test
     def test_short_seed_with_a_single_process_finds_nothing(self) -> None:
         """It has sealing, a filter, a list and a kill."""
         self.assert_no_findings("42", step_count=15)

@@ -12,6 +12,7 @@ from twisted.trial import unittest
 from sora.config.load import parse_configuration
 from tests.cluster.cell import list_missing_programs
 from tests.cluster.mail_load import AccountRecord, StoredLetter
+from tests.needs import require
 
 
 class ClusterFileTests(unittest.SynchronousTestCase):
@@ -21,8 +22,7 @@ class ClusterFileTests(unittest.SynchronousTestCase):
         self.values: dict[str, Any] = tomllib.loads((TEMPLATES / "cluster.toml").read_text())
 
     def test_generated_cluster_configuration_is_valid_and_does_not_change_in_a_second_run(self) -> None:
-        if not shutil.which("openssl"):
-            raise unittest.SkipTest("openssl is not installed")
+        require("openssl")
         generate_files(self.values, self.output)
         node, proxy = ((self.output / host / "sora.toml").read_text() for host in ("node2", "proxy1"))
         database = parse_configuration(node).database

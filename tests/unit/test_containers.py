@@ -2,7 +2,6 @@
 
 import importlib
 import re
-import shutil
 import subprocess
 from pathlib import Path
 from typing import Any, Final
@@ -15,6 +14,7 @@ from sora.config.model import Configuration
 from sora.config.outgoing import RelaySection
 from sora.core.errors import ConfigurationInvalid
 from sora.core.listening import TcpAddress
+from tests.needs import require
 
 ETC: Final = Path(__file__).resolve().parents[2] / "etc"
 COMPOSE: Final = ETC / "compose.yaml"
@@ -59,13 +59,12 @@ class ComposeTests(unittest.SynchronousTestCase):
             self.assertLessEqual({one.partition(":")[0] for one in service["volumes"]}, set(self.file["volumes"]))
 
     def test_docker_compose_accepts_the_example_compose_file(self) -> None:
-        compose = shutil.which("docker-compose")
-        if compose is None:
-            raise unittest.SkipTest("docker-compose is not installed")
-        done = subprocess.run(
-            [compose, "--file", COMPOSE, "config", "--quiet"], capture_output=True, text=True, check=False
-        )
-        self.assertEqual((done.returncode, done.stderr), (0, ""))
+        require("docker-compose")
+        # Debian 12 has version 1, which does not know the name of the project yet.
+        text = COMPOSE.read_text().replace("\nname: sora\n", "\n")
+        command = ["docker-compose", "--file", "-", "config", "--quiet"]
+        done = subprocess.run(command, input=text, cwd=COMPOSE.parent, capture_output=True, text=True, check=False)
+        self.assertEqual(done.returncode, 0, done.stderr)
 
 
 class KubernetesTests(unittest.SynchronousTestCase):
@@ -102,10 +101,8 @@ class KubernetesTests(unittest.SynchronousTestCase):
             self.assertRegex(made, rf"create secret \w+ {secret} .*{re.escape(key)}")
 
     def test_kubernetes_manifests_pass_strict_schema_validation(self) -> None:
-        try:
-            validation: Any = importlib.import_module("kubernetes_validate")
-        except ImportError:
-            raise unittest.SkipTest("kubernetes-validate is not installed") from None
+        require("kubernetes-validate")
+        validation: Any = importlib.import_module("kubernetes_validate")
         for one in self.objects:
             validation.validate(one, validation.latest_version(), strict=True)
         with self.assertRaises(validation.ValidationError):

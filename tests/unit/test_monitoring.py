@@ -2,7 +2,6 @@
 
 import json
 import re
-import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,6 +14,8 @@ from sora import aio
 from sora.app.monitoring.process_metrics import DiskFigures, ProcessFigures, read_process_metrics
 from sora.config.load import parse_configuration
 from sora.observe import metric_sums, metrics
+from tests.long import long_test
+from tests.needs import require
 
 ETC = Path(__file__).resolve().parents[2] / "etc"
 ALERTS = ETC / "prometheus-alerts.yml"
@@ -105,10 +106,9 @@ class MonitoringTests(unittest.SynchronousTestCase):
             ["sora_nothing", "sora_logins_total{outcome=~ok|lost}"],
         )
 
+    @long_test
     def test_alert_rules_and_exported_metrics_pass_promtool(self) -> None:
-        promtool = shutil.which("promtool")
-        if promtool is None:
-            raise unittest.SkipTest("promtool is not installed")
+        require("promtool")
         collect_metric_labels()
         text = metric_sums.render_metrics(metrics.REGISTRY.take_snapshot(), metrics.REGISTRY)
         for words, given in (
@@ -116,5 +116,5 @@ class MonitoringTests(unittest.SynchronousTestCase):
             (("test", "rules", Path(__file__).with_name("alerts.yml")), b""),
             (("check", "metrics"), text),
         ):
-            checked = subprocess.run([promtool, *words], input=given, capture_output=True, check=False)
+            checked = subprocess.run(["promtool", *words], input=given, capture_output=True, check=False)
             self.assertEqual(checked.returncode, 0, (checked.stdout + checked.stderr).decode())

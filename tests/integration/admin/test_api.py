@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import shutil
 import subprocess
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -16,6 +15,7 @@ from tests.integration.servers.test_user_api import TABLE as USER_API
 from tests.integration.servers.test_user_api import Browser, Listener
 from tests.integration.serving import ANNA, HOST, ServiceTests, in_thread, message
 from tests.long import long_test
+from tests.needs import require
 
 ROOT = Path(__file__).resolve().parents[3]
 KEY = "your-secure-api-key-here"
@@ -53,6 +53,7 @@ class ApiTests(ServiceTests):
 
     async def curl(self, line: str, place: str) -> Any:
         """Run a curl command against the server and return the decoded response."""
+        require("curl")
         command = line.replace("localhost:8080", place).replace("curl ", "curl --silent --show-error --fail-with-body ")
         shell = ["sh", "-c", command]
         environment = {**os.environ, "API_KEY": KEY}
@@ -65,8 +66,7 @@ class ApiTests(ServiceTests):
         return await in_thread(partial(warm.run, "sora-admin", "--state", str(self.state), *arguments, expect=code))
 
     async def test_every_curl_example_in_the_admin_api_documentation_works(self) -> None:
-        if shutil.which("curl") is None:
-            self.skipTest("there is no curl")
+        require("curl")
         _, place = await self.serve_api()
         lines = CURL.findall((ROOT / "docs/reference/http.md").read_text())
         self.assertGreater(len(lines), 8)
@@ -75,14 +75,14 @@ class ApiTests(ServiceTests):
 
     @long_test
     async def test_example_curl_commands_for_the_admin_api_work(self) -> None:
-        if shutil.which("curl") is None:
-            self.skipTest("there is no curl")
+        require("curl")
         _, place = await self.serve_api()
         accounts, health, kicked = [await self.curl(line, place) for line in SCRIPT_COMMANDS]
         self.assertEqual([row["email"] for row in accounts["accounts"]], [ANNA])
         self.assertEqual((health["healthy"], health["overall_status"]), (True, "healthy"))
         self.assertEqual(kicked, {"email": ANNA, "connections": 0})
 
+    @long_test
     async def test_admin_api_can_close_all_connections_of_an_account(self) -> None:
         answers, place = await self.serve_api()
         idler = await self.idle(answers)
@@ -133,6 +133,7 @@ class ApiTests(ServiceTests):
         self.assertEqual(kicked["connections"], 1)
         self.assertEqual((await in_thread(listener.next))[0], "end")
 
+    @long_test
     async def test_delivery_log_and_audit_log_name_the_user_who_expunged_a_message(self) -> None:
         answers, place = await self.serve_api()
         received = b"Received: from x\r\n\tby mx (Postfix) with ESMTP id 4VfX2s1Q2Z; now\r\n"

@@ -2,7 +2,6 @@
 
 import os
 import shlex
-import shutil
 import signal
 import subprocess
 import sys
@@ -64,8 +63,6 @@ class CommandLineTests(ServiceTests):
 
     @long_test
     async def test_example_admin_commands_succeed_when_run_in_bash(self) -> None:
-        if shutil.which("bash") is None:
-            self.skipTest("there is no bash")
         await self.serve()
         self.config.write_text(self.text())
         for name in ("cur", "new", "tmp"):
@@ -82,6 +79,7 @@ class CommandLineTests(ServiceTests):
         exported = [file.read_bytes() for file in (self.folder / "export").rglob("*") if file.is_file()]
         self.assertTrue(any(b"Subject: from a file" in content for content in exported), exported)
 
+    @long_test
     async def test_remote_administration_needs_trusted_certificate_and_api_key(self) -> None:
         sora, answers = await self.serve(API)
         assert sora.roles.apis is not None

@@ -14,6 +14,8 @@ import sys
 from pathlib import Path
 from typing import Final
 
+from tests.host_guard import HOST_PATH, PROGRAMS_VARIABLE
+
 UNSHARE: Final = (
     "unshare",
     "--mount",
@@ -53,6 +55,9 @@ def prepare_host(folder: Path) -> None:
 
 
 if __name__ == "__main__":
+    # This host is the test's own, so it may use all programs.
+    os.environ["PATH"] = HOST_PATH
+    os.environ.pop(PROGRAMS_VARIABLE, None)
     prepare_host(Path(sys.argv[1]))
     # The first process of the host must reap orphans, or `service` waits for them to end. A child does the work.
     child = os.posix_spawnp(sys.argv[2], sys.argv[2:], os.environ, setsigdef=(signal.SIGPIPE, signal.SIGXFSZ))

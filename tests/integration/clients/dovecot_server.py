@@ -8,10 +8,10 @@ from collections.abc import Mapping
 from pathlib import Path
 from subprocess import DEVNULL, run
 
-from twisted.trial.unittest import SkipTest, TestCase
+from twisted.trial.unittest import TestCase
 
-from tests.integration.clients.lab import require_programs
 from tests.integration.serving import HOST, TIMEOUT
+from tests.needs import require
 
 PASSWORD = "secret"
 CONFIGURATION = """
@@ -76,12 +76,7 @@ def start(
 
     `more` is put before the configuration, so a passdb in it is asked first.
     """
-    require_programs(("dovecot",))
-    if os.geteuid():
-        raise SkipTest("Dovecot is started by root")
-    for service in SERVICES.values():
-        if not Path("/usr/lib/dovecot", service).exists():
-            raise SkipTest(f"{service} is not installed")
+    require("dovecot", "root")
     owner = pwd.getpwnam("mail")
     (here / "mail").mkdir(parents=True)
     os.chown(here / "mail", owner.pw_uid, owner.pw_gid)

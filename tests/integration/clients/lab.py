@@ -20,9 +20,10 @@ import attrs
 from twisted.trial import unittest
 
 from tests.integration import warm
-from tests.integration.clients.programs import environment, free_ports, run, wait_until_listening
+from tests.integration.clients.programs import free_ports, run, wait_until_listening
 from tests.integration.package_resources import share_in_package
 from tests.integration.prepared import make_state
+from tests.needs import require
 
 STOP_TIMEOUT = 30.0
 LIMIT = 600.0
@@ -173,13 +174,6 @@ class Lab:
         return self._unused.pop()
 
 
-def require_programs(programs: tuple[str, ...]) -> None:
-    """Skip the test if a program is not installed."""
-    for program in programs:
-        if shutil.which(program, path=environment()["PATH"]) is None:
-            raise unittest.SkipTest(f"{program} is not installed")
-
-
 @share_in_package
 def shared_lab(stack: ExitStack) -> Lab:
     """Return the trial process's server, starting it on first use."""
@@ -192,7 +186,7 @@ class ClientTestCase(unittest.SynchronousTestCase):
     programs: ClassVar[tuple[str, ...]] = ()
 
     def setUp(self) -> None:
-        require_programs(self.programs)
+        require(*self.programs)
         made = tempfile.TemporaryDirectory(prefix="sora-client-", ignore_cleanup_errors=True)
         self.addCleanup(made.cleanup)
         self.directory = Path(made.name)

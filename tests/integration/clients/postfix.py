@@ -1,15 +1,13 @@
 """A throw-away Postfix: all of it in one directory, on one unprivileged port, with sora as its LMTP transport."""
 
-import os
 import signal
 import subprocess
 import time
 from pathlib import Path
 from typing import Any
 
-from twisted.trial import unittest
-
 from tests.integration.clients.programs import die_with_parent, environment, free_ports, run, wait_until_listening
+from tests.needs import require
 
 MAIN = """
 compatibility_level = 3.6
@@ -77,8 +75,7 @@ class Postfix:
         self, directory: Path, lmtp: int, port: int | None = None, *, main: str = "", master: str = ""
     ) -> None:
         """`main` and `master` are appended to main.cf and master.cf."""
-        if os.getuid() != 0:
-            raise unittest.SkipTest("Postfix starts as root only")
+        require("postfix", "root")
         self.directory = directory
         # Postfix runs as its own users.
         directory.chmod(0o755)

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.contained import DIRECTORY_PREFIX
+from tests.host_guard import PROGRAMS_VARIABLE
 
 BIN = Path(sys.executable).parent
 CHECKOUT = Path(__file__).parents[3]
@@ -39,7 +40,8 @@ def environment(home: Path | None = None) -> dict[str, str]:
         if not name.startswith(("LC_", "LANG", "PG", "PYTHON", "XDG_"))
     }
     kept["LC_ALL"] = "C.UTF-8"
-    kept["PATH"] = os.pathsep.join((kept.get("PATH", os.defpath), "/usr/sbin", "/sbin"))
+    if PROGRAMS_VARIABLE not in kept:
+        kept["PATH"] = os.pathsep.join((kept.get("PATH", os.defpath), "/usr/sbin", "/sbin"))
     if home is not None:
         kept["HOME"] = str(home)
     return kept

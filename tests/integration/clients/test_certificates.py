@@ -11,9 +11,11 @@ from typing import Any
 
 from twisted.trial import unittest
 
-from tests.integration.clients.lab import Lab, require_programs
+from tests.integration.clients.lab import Lab
 from tests.integration.clients.programs import free_ports, run
 from tests.integration.package_resources import share_in_package
+from tests.long import long_test
+from tests.needs import require
 from tests.unit.net.authorities import ROOT, UNRELATED, Authority
 
 SERVERS = """
@@ -58,6 +60,7 @@ def get_server(stack: ExitStack) -> CertificateServer:
     return CertificateServer(stack)
 
 
+@long_test
 class CertificateTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.server = get_server()
@@ -106,7 +109,7 @@ class CertificateTests(unittest.SynchronousTestCase):
         self.assertEqual(client.stat(), (0, 0))
 
     def test_curl_logs_in_with_a_client_certificate(self) -> None:
-        require_programs(("curl",))
+        require("curl")
         command = ["curl", "--silent", "--cacert", str(self.server.lab.certificate), "--cert", str(self.file)]
         command += ["--user", f"{self.account.address}:", "--login-options", "AUTH=EXTERNAL"]
         self.assertIn("INBOX", run(*command, f"imaps://localhost:{self.server.imaps}/").stdout)

@@ -8,12 +8,13 @@ from pathlib import Path
 from twisted.trial import unittest
 
 from tests.integration.clients import corpus, maildirs, oracle
-from tests.integration.clients.lab import Lab, require_programs
+from tests.integration.clients.lab import Lab
 from tests.integration.clients.oracle import checked
 from tests.integration.clients.programs import run
 from tests.integration.clients.test_mbsync import CONFIGURATION, LIMIT, MARK
 from tests.integration.package_resources import share_in_package
 from tests.long import long_test
+from tests.needs import require
 
 DELETED_MAILBOX = '"Recently Deleted/INBOX"'
 
@@ -54,7 +55,7 @@ class DeletedMailTests(unittest.SynchronousTestCase):
         self.assertEqual(self.restore(), "2 messages of INBOX: restored\n")
 
     def test_mbsync_can_download_expunged_messages_from_the_deleted_view(self) -> None:
-        require_programs(("mbsync",))
+        require("mbsync")
         made = tempfile.TemporaryDirectory(prefix="sora-client-")
         self.addCleanup(made.cleanup)
         directory = Path(made.name)

@@ -11,9 +11,11 @@ from typing import Any
 from twisted.trial import unittest
 
 from tests.integration.clients import corpus, oracle
-from tests.integration.clients.lab import Account, Lab, require_programs
+from tests.integration.clients.lab import Account, Lab
 from tests.integration.clients.programs import die_with_parent, free_ports, run, wait_until_listening
 from tests.integration.package_resources import share_in_package
+from tests.long import long_test
+from tests.needs import require
 
 PROXY = "127.0.0.77"
 """HAProxy's source address, which differs from every client's."""
@@ -90,9 +92,10 @@ def get_server(stack: ExitStack) -> ProxiedServer:
     return ProxiedServer(stack)
 
 
+@long_test
 class HAProxyTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
-        require_programs(("haproxy",))
+        require("haproxy")
         self.front = get_server()
         self.lab = self.front.lab
         self.account: Account = self.lab.account()
@@ -142,7 +145,7 @@ class HAProxyTests(unittest.SynchronousTestCase):
             self.wait_for_log(f"connection from 127[0-9.]+( to port {self.front.behind})? is closed: {why}")
 
     def test_fetchmail_can_download_mail_over_imap_through_haproxy(self) -> None:
-        require_programs(("fetchmail",))
+        require("fetchmail")
         sent = corpus.messages(3)
         oracle.append(self.lab, self.account, sent)
         home = self.lab.directory / self.account.address

@@ -4,12 +4,12 @@ import re
 import smtplib
 
 from tests.integration.clients.dovecot_server import PASSWORD
-from tests.integration.clients.lab import require_programs
 from tests.integration.clients.moving import TO_DOVECOT, TO_SORA, MovingTests
 from tests.integration.clients.programs import run
 from tests.integration.proxy.proxying import Client
 from tests.integration.serving import ANNA, HOST, in_thread
 from tests.long import long_test
+from tests.needs import require
 
 
 class LiveMoveTests(MovingTests):
@@ -63,7 +63,7 @@ class ProgramTests(MovingTests):
     """Client programs keep their state across a migration and fetch nothing twice."""
 
     async def _set_up(self) -> None:
-        require_programs(("mbsync", "fetchmail"))
+        require("mbsync", "fetchmail")
         await super()._set_up()
         self.home = self.state / "home"
         for name in ("mail", "kept"):

@@ -11,12 +11,13 @@ from typing import Any
 
 from twisted.trial import unittest
 
-from tests.integration.clients.lab import Lab, require_programs
+from tests.integration.clients.lab import Lab
 from tests.integration.clients.programs import run
 from tests.integration.clients.test_curl import LOGIN_DENIED
 from tests.integration.package_resources import share_in_package
 from tests.integration.servers.issuer_server import IssuerServer
 from tests.long import long_test
+from tests.needs import require
 
 OAUTH = """
 [oauth]
@@ -33,6 +34,7 @@ def get_servers(stack: ExitStack) -> tuple[IssuerServer, Lab]:
     return issuer, stack.enter_context(Lab(OAUTH.format(issuer=issuer.url)))
 
 
+@long_test
 class OAuthTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.issuer, self.lab = get_servers()
@@ -71,14 +73,13 @@ class OAuthTests(unittest.SynchronousTestCase):
             self.assertEqual((answer[0], client.select()[0]), ("OK", "OK"))
 
     def test_curl_logs_in_with_oauthbearer(self) -> None:
-        require_programs(("curl",))
+        require("curl")
         for scheme, port in (("imaps", self.lab.imaps), ("pop3s", self.lab.pop3s)):
             for token, status in ((self.make_token(), 0), ("opaque", LOGIN_DENIED)):
                 command = ["curl", "--silent", "--cacert", str(self.lab.certificate), "--user", self.account.address]
                 command += ["--oauth2-bearer", token, "--login-options", "AUTH=OAUTHBEARER"]
                 run(*command, f"{scheme}://localhost:{port}/", expect=status)
 
-    @long_test
     def test_imap_idle_ends_with_bye_when_the_oauth_token_expires(self) -> None:
         client = self.connect()
         client.authenticate("XOAUTH2", lambda _: self.message("XOAUTH2", exp=int(time.time()) + 30))

@@ -13,7 +13,7 @@ from sora.core import limits
 from sora.sieve.actions import FileAction
 from sora.sieve.compile import compile_script
 from sora.sieve.run import execute_scripts
-from tests.integration.clients.lab import require_programs
+from tests.needs import require
 from tests.unit.sieve.scripts import MESSAGE, MIXED, make_run_context
 
 EXTENSIONS = (
@@ -88,7 +88,7 @@ class PigeonholeTests(unittest.SynchronousTestCase):
     """One script with many tests, run by sora and by Pigeonhole."""
 
     def test_sieve_conditions_give_the_same_results_as_in_dovecot_pigeonhole(self) -> None:
-        require_programs(("sieve-test",))
+        require("sieve-test")
         self.patch(limits, "SIEVE_ACTIONS_MAX", 1_000)
         home = Path(tempfile.mkdtemp(prefix="sora-sieve-"))
         self.addCleanup(shutil.rmtree, home, ignore_errors=True)

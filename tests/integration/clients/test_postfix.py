@@ -9,12 +9,12 @@ from typing import ClassVar
 from twisted.trial import unittest
 
 from tests.integration.clients import corpus, oracle
-from tests.integration.clients.lab import ClientTestCase, Lab, messages_wanted, require_programs
+from tests.integration.clients.lab import ClientTestCase, Lab, messages_wanted
 from tests.integration.clients.postfix import Postfix
 from tests.integration.clients.programs import free_ports
 from tests.long import long_test
+from tests.needs import require
 
-PROGRAMS = ("postfix", "postconf", "smtp-source")
 LIMIT = 600.0
 QUEUED_AS = re.compile(rb"with E?SMTP id (\w+)")
 LENGTH = 3_000
@@ -28,7 +28,7 @@ def smtp_source_body(length: int) -> bytes:
 
 
 class PostfixTests(ClientTestCase):
-    programs: ClassVar = PROGRAMS
+    programs: ClassVar = ("postfix", "root")
 
     def setUp(self) -> None:
         super().setUp()
@@ -103,7 +103,7 @@ class PostfixTests(ClientTestCase):
 class OutageTests(unittest.SynchronousTestCase):
     @long_test
     def test_mail_that_postfix_deferred_during_an_outage_arrives_after_the_restart(self) -> None:
-        require_programs(PROGRAMS)
+        require("postfix", "root")
         made = tempfile.TemporaryDirectory(prefix="sora-client-", ignore_cleanup_errors=True)
         self.addCleanup(made.cleanup)
         sent = corpus.messages(8)
@@ -130,7 +130,7 @@ class RoundTripTests(unittest.SynchronousTestCase):
 
     @long_test
     def test_sieve_redirect_and_vacation_reply_each_arrive_once_through_postfix(self) -> None:
-        require_programs(PROGRAMS)
+        require("postfix", "root")
         made = tempfile.TemporaryDirectory(prefix="sora-client-", ignore_cleanup_errors=True)
         self.addCleanup(made.cleanup)
         (port,) = free_ports(1)

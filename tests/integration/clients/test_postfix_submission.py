@@ -11,12 +11,12 @@ from typing import ClassVar
 from twisted.trial import unittest
 
 from tests.integration.clients import corpus, oracle
-from tests.integration.clients.lab import Account, Lab, require_programs
+from tests.integration.clients.lab import Account, Lab
 from tests.integration.clients.postfix import Postfix, default
 from tests.integration.clients.programs import free_ports
 from tests.long import long_test
+from tests.needs import require
 
-PROGRAMS = ("postfix", "postconf")
 LIMIT = 60.0
 SERVERS = """
 [quota]
@@ -67,11 +67,12 @@ MASTER = """
 """
 
 
+@long_test
 class SubmissionTests(unittest.SynchronousTestCase):
     lab: ClassVar[Lab]
 
     def setUp(self) -> None:
-        require_programs(PROGRAMS)
+        require("postfix", "root")
         made = tempfile.TemporaryDirectory(prefix="sora-client-", ignore_cleanup_errors=True)
         self.addCleanup(made.cleanup)
         folder = self.folder = Path(made.name, "sockets")
@@ -149,7 +150,6 @@ class SubmissionTests(unittest.SynchronousTestCase):
             refused = self.assertRaises(smtplib.SMTPRecipientsRefused, client.sendmail, "", ["no@example.org"], b"")
         self.assertEqual(refused.recipients["no@example.org"][0], 550)
 
-    @long_test
     def test_message_is_not_passed_on_to_domains_that_only_postfix_knows(self) -> None:
         ann, self.port = self.ann, self.milter_port
         message = f"Resent-From: {ann.address}\r\nFrom: kim@far.test\r\n\r\nHello\r\n".encode()
@@ -158,7 +158,6 @@ class SubmissionTests(unittest.SynchronousTestCase):
         self.assertEqual(self.submit(ann, ann.address, "lee@far.test", message), 250)
         self.assertEqual(self.submit(ann, ann.address, "info@brand.test", f"From: {ann.address}\r\n".encode()), 250)
 
-    @long_test
     def test_postfix_gives_temporary_errors_while_sora_is_down(self) -> None:
         ann, bob = self.ann, self.bob
         self.assertEqual(self.submit(ann, ann.address, bob.address), 250)

@@ -1,6 +1,5 @@
 """`sora-admin quickstart` sets up a host with Debian's Postfix that receives and sends mail; it can run twice."""
 
-import os
 import subprocess
 import tempfile
 from pathlib import Path
@@ -8,11 +7,10 @@ from pathlib import Path
 from twisted.trial import unittest
 
 from tests.integration.clients.bare_host import make_isolated_command
-from tests.integration.clients.lab import require_programs
 from tests.integration.clients.programs import BIN, environment, run
 from tests.long import long_test
+from tests.needs import require
 
-PROGRAMS = ("postfix", "postconf", "postsrsd", "unshare", "useradd", "setpriv")
 LIMIT = 600.0
 # Without a service manager, the first call exits and says what to start. The server runs as root here, because
 # a developer's Python may be in a folder that other users cannot enter.
@@ -45,9 +43,7 @@ class BareHostTestCase(unittest.SynchronousTestCase):
     """A test with an isolated host."""
 
     def setUp(self) -> None:
-        require_programs(PROGRAMS)
-        if os.getuid() != 0:
-            raise unittest.SkipTest("only root sets up a host")
+        require("postfix", "postsrsd", "mount", "root")
         made = tempfile.TemporaryDirectory(prefix="sora-host-", ignore_cleanup_errors=True)
         self.addCleanup(made.cleanup)
         self.folder = Path(made.name)
@@ -58,7 +54,7 @@ class BareHostTestCase(unittest.SynchronousTestCase):
             make_isolated_command(probe, "true"), capture_output=True, text=True, check=False, env=environment()
         )
         if tried.returncode != 0:
-            raise unittest.SkipTest(f"this system lets nobody make a host of his own: {tried.stderr[-200:]}")
+            raise unittest.SkipTest(f"no isolated host can be made here: {tried.stderr[-200:]}")
 
 
 class QuickstartTests(BareHostTestCase):

@@ -6,10 +6,12 @@ from pathlib import Path
 
 from twisted.trial import unittest
 
-from tests.integration.clients.lab import Lab, require_programs
+from tests.integration.clients.lab import Lab
 from tests.integration.clients.programs import free_ports, run
 from tests.integration.clients.test_mbsync import CONFIGURATION
 from tests.integration.package_resources import share_in_package
+from tests.long import long_test
+from tests.needs import require
 
 USER, PASSWORD = "jörg@example.org", "pässword, =2C"
 SERVER = """
@@ -33,9 +35,10 @@ def get_server(stack: ExitStack) -> tuple[Lab, int]:
     return lab, port
 
 
+@long_test
 class ScramTests(unittest.SynchronousTestCase):
     def gsasl(self, *options: str, password: str = PASSWORD, expect: int = 0) -> str:
-        require_programs(("gsasl",))
+        require("gsasl")
         lab, port = get_server()
         command = ["gsasl", "--imap", f"--connect=localhost:{port}", "--verbose", f"--x509-ca-file={lab.certificate}"]
         return run(*command, f"--authentication-id={USER}", f"--password={password}", *options, expect=expect).stdout
@@ -52,7 +55,7 @@ class ScramTests(unittest.SynchronousTestCase):
         self.assertIn(". OK [CAPABILITY", said)
 
     def test_mbsync_logs_in_with_scram_through_cyrus_sasl(self) -> None:
-        require_programs(("mbsync",))
+        require("mbsync")
         lab, _ = get_server()
         with tempfile.TemporaryDirectory(prefix="sora-client-") as made:
             directory = Path(made)

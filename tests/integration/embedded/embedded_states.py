@@ -26,6 +26,7 @@ from sora.embedded.postgres import EmbeddedAddress, EmbeddedPostgres
 from tests.integration import warm
 from tests.integration.embedded import postgres_owner
 from tests.integration.once_per_run import lock_shared_path
+from tests.needs import require
 
 try:
     programs.choose_binaries(Path("/nonexistent"), homes.SystemAccount("", -1, -1), None, None)
@@ -56,12 +57,13 @@ def ask(at: EmbeddedAddress, query: str) -> Any:
 
 def _find_unprivileged_python() -> str:
     """Return a Python of our version that an unprivileged user can run and that can import our packages."""
+    require("root")
     wanted = f"{sys.version_info.major}.{sys.version_info.minor}"
     account = homes.SystemAccount("", NOBODY, NOBODY)
-    for python in (sys.executable, f"/usr/bin/python{wanted}") if ROOT else ():
+    for python in (sys.executable, f"/usr/bin/python{wanted}"):
         if Path(python).exists() and account.can_reach(Path(python), Path(psycopg2.__file__).parent):
             return python
-    raise SkipTest("needs root, and a Python that others can run")
+    raise SkipTest("other accounts cannot run this Python")
 
 
 class OwnerProcess:

@@ -11,6 +11,7 @@ from sora.embedded.postgres import EmbeddedAddress, EmbeddedPostgres
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.schema.migrate import migrate_database
 from tests.integration.embedded.embedded_states import SKIP, StateTests, ask
+from tests.needs import require
 
 
 def installed() -> dict[int, Path]:
@@ -24,6 +25,7 @@ class VersionTests(StateTests):
 
     def setUp(self) -> None:
         super().setUp()
+        require("system PostgreSQL")
         versions = installed()
         if len(versions) < 2:
             raise unittest.SkipTest("needs two major versions of PostgreSQL")

@@ -18,6 +18,7 @@ from sora.embedded import status as cluster
 from sora.embedded.postgres import find_running_server
 from tests.integration.embedded.embedded_states import ROOT, OwnerProcess, StateTests, ask, run
 from tests.long import long_test
+from tests.needs import require
 
 
 class EmbeddedTests(StateTests):
@@ -45,6 +46,7 @@ class EmbeddedTests(StateTests):
         self.assertEqual(await deferToThread(ask, at, "SELECT number FROM kept"), [(7,)])
         await second.stop()
 
+    @long_test
     def test_embedded_postgres_keeps_a_manually_changed_setting_after_a_restart(self) -> "Deferred[None]":
         return run(self._changed_settings())
 
@@ -74,6 +76,7 @@ class EmbeddedTests(StateTests):
         self.assertTrue((self.base / "var" / "postgres").is_dir())
         await server.stop()
 
+    @long_test
     def test_orphaned_embedded_postgres_is_adopted_and_later_stopped(self) -> "Deferred[None]":
         return run(self._check_adoption())
 
@@ -89,6 +92,7 @@ class EmbeddedTests(StateTests):
         await server.stop()
         self.assertEqual(cluster.find_processes(self.data()), [])
 
+    @long_test
     def test_embedded_postgres_starts_despite_a_stale_lock_file_with_a_reused_pid(self) -> "Deferred[None]":
         return run(self._stale_lock())
 
@@ -108,6 +112,7 @@ class EmbeddedTests(StateTests):
         self.assertIsNone(stranger.poll())
         await server.stop()
 
+    @long_test
     def test_second_server_cannot_use_a_state_directory_that_is_already_in_use(self) -> "Deferred[None]":
         return run(self._two_servers())
 
@@ -171,10 +176,8 @@ class EmbeddedTests(StateTests):
     def test_embedded_postgres_uses_another_data_directory_if_the_state_directory_is_inaccessible(
         self,
     ) -> "Deferred[None]":
+        require("root")
         return run(self._closed_state())
-
-    if not ROOT:
-        test_embedded_postgres_uses_another_data_directory_if_the_state_directory_is_inaccessible.skip = "needs root"  # type: ignore[attr-defined]
 
     async def _closed_state(self) -> None:
         closed = self.base / "closed"
@@ -196,10 +199,8 @@ class EmbeddedTests(StateTests):
 
     @long_test
     def test_postgres_binaries_are_copied_if_the_postgres_user_cannot_access_them(self) -> "Deferred[None]":
+        require("root")
         return run(self._check_copied_binaries())
-
-    if not ROOT:
-        test_postgres_binaries_are_copied_if_the_postgres_user_cannot_access_them.skip = "needs root"  # type: ignore[attr-defined]
 
     async def _check_copied_binaries(self) -> None:
         wheel = next((one for one in programs._list_installed() if programs._is_wheel(one)), None)

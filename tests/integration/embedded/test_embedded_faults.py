@@ -19,8 +19,9 @@ from sora.core.errors import ConfigurationInvalid
 from sora.embedded import home as homes
 from sora.embedded import shutdown
 from sora.embedded import status as cluster
-from tests.integration.embedded.embedded_states import NOBODY, ROOT, OwnerProcess, StateTests, ask, run
+from tests.integration.embedded.embedded_states import NOBODY, OwnerProcess, StateTests, ask, run
 from tests.long import long_test
+from tests.needs import require
 
 FILE_EVENTS = ("open", "os.chmod", "os.chown", "os.mkdir", "os.remove", "os.rename", "os.symlink", "shutil.rmtree")
 
@@ -78,6 +79,7 @@ class KillTests(StateTests):
         server = await self.start_and_check()
         self.assertIsNotNone(server._child)
 
+    @long_test
     def test_server_startup_waits_for_embedded_postgres_to_finish_crash_recovery(self) -> Any:
         return run(self._check_wait_for_recovery())
 
@@ -141,6 +143,7 @@ class KillTests(StateTests):
         self.assertEqual(cluster.find_initdb_processes(draft.parent), [])
         self.assertFalse(draft.exists())
 
+    @long_test
     def test_startup_fails_while_postgres_runs_in_single_user_mode(self) -> Any:
         return run(self._check_single_user_backend())
 
@@ -193,8 +196,7 @@ class CopyTests(StateTests):
         return run(self._check_state_owner())
 
     async def _check_state_owner(self) -> None:
-        if not ROOT:
-            raise unittest.SkipTest("needs root")
+        require("root")
         self.state.mkdir()
         os.chown(self.state, NOBODY, NOBODY)
         owner = OwnerProcess(self, self.state, nobody=True)
@@ -206,9 +208,9 @@ class CopyTests(StateTests):
         owner = OwnerProcess(self, self.state, nobody=True)
         self.assertEqual((await deferToThread(owner.read_status)).split()[0], "started")
 
+    @long_test
     async def test_server_started_as_root_accesses_the_state_directory_with_the_uid_of_the_owner(self) -> None:
-        if not ROOT:
-            raise unittest.SkipTest("needs root")
+        require("root")
         self.state.mkdir()
         os.chown(self.state, NOBODY, NOBODY)
         library, watched, uses = ctypes.CDLL(None), [str(self.state)], []
@@ -234,8 +236,7 @@ class CopyTests(StateTests):
         return run(self._check_state_owned_by_root())
 
     async def _check_state_owned_by_root(self) -> None:
-        if not ROOT:
-            raise unittest.SkipTest("needs root")
+        require("root")
         await self.prepare_state()
         owner = OwnerProcess(self, self.state, nobody=True)
         said = await deferToThread(owner.read_status)
@@ -244,6 +245,7 @@ class CopyTests(StateTests):
         owner = OwnerProcess(self, self.state, nobody=True)
         self.assertEqual((await deferToThread(owner.read_status)).split()[0], "started")
 
+    @long_test
     def test_embedded_postgres_reports_the_path_of_a_missing_data_directory(self) -> Any:
         return run(self._check_missing_data())
 
@@ -265,6 +267,7 @@ class FullDiskTests(StateTests):
 
     async def _check_full_disk(self) -> None:
         self.state.mkdir()
+        require("mount", "root")
         mount = ["mount", "-t", "tmpfs", "-o", "size=200m,mode=755", "tmpfs", str(self.state)]
         if subprocess.run(mount, capture_output=True, check=False).returncode:
             raise unittest.SkipTest("no disk can be mounted here")
@@ -293,6 +296,7 @@ class FullDiskTests(StateTests):
 class LockTests(StateTests):
     """Locking of a state directory between servers and commands."""
 
+    @long_test
     def test_server_startup_waits_while_an_admin_command_is_using_the_embedded_postgres(self) -> Any:
         return run(self._commands())
 
@@ -316,8 +320,7 @@ class LockTests(StateTests):
         return run(self._foreign_lock())
 
     async def _foreign_lock(self) -> None:
-        if not ROOT:
-            raise unittest.SkipTest("needs root")
+        require("root")
         self.state.mkdir()
         os.chown(self.state, NOBODY, NOBODY)
         Path(self.state / "postgres.lock").write_text("1\n")

@@ -7,6 +7,7 @@ import contextlib
 import socket
 import ssl
 import struct
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -368,7 +369,7 @@ class PlainContract(TransportContract):
         self.assertEqual(self.server.received, b"STARTTLS\r\n")
 
     def test_transport_works_on_a_unix_socket(self) -> None:
-        path = f"/tmp/sora-{id(self):x}"
+        path = f"{tempfile.gettempdir()}/sora-{id(self):x}"
         listening = bind_socket(UnixAddress(path))
         self.addCleanup(Path(path).unlink)
         self.addCleanup(listening.close)

@@ -1,7 +1,9 @@
 """Keywords are compared without case by the rules of C, whatever the language of the database."""
 
+import os
 import re
 from pathlib import Path
+from unittest import mock
 
 import psycopg2
 from twisted.internet import reactor
@@ -14,7 +16,9 @@ from sora.storage.interfaces.model import FlagChange, NewMailbox
 from sora.storage.postgres.schema.migrate import migrate_database
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import new_message
-from tests.integration.database import server
+from tests.integration.database import Server
+from tests.long import long_test
+from tests.needs import require
 
 TURKISH = "CREATE DATABASE {} TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'tr-TR'"
 FOLDING = re.compile(r"(?<![.\w])(?:lower|upper)\((?!run\)|s\.lost\)|.*COLLATE \"C\")")
@@ -24,15 +28,20 @@ FOLDING = re.compile(r"(?<![.\w])(?:lower|upper)\((?!run\)|s\.lost\)|.*COLLATE \
 class TurkishTests(unittest.TestCase):
     """A database in which the lower case of I is not i."""
 
+    @long_test
     async def test_keyword_search_is_case_insensitive_even_in_a_database_with_a_turkish_locale(self) -> None:
         name = "test_turkish"
+        # The embedded PostgreSQL has no ICU.
+        require("system PostgreSQL")
+        with mock.patch.dict(os.environ, SORA_TEST_POSTGRES=str(max(Path("/usr/lib/postgresql").glob("*/bin")))):
+            server = Server()
+        self.addCleanup(server.stop)
         try:
-            server().execute("postgres", TURKISH.format(name))
+            server.execute("postgres", TURKISH.format(name))
         except (psycopg2.errors.FeatureNotSupported, psycopg2.errors.SyntaxError) as error:
             raise unittest.SkipTest("this PostgreSQL has no ICU for a database") from error
-        self.addCleanup(server().drop, name)
-        await migrate_database(server().settings(name), reactor)
-        store = PostgresStore(server().settings(name), reactor)
+        await migrate_database(server.settings(name), reactor)
+        store = PostgresStore(server.settings(name), reactor)
         await store.start()
         try:
             account = await store.accounts.create("a@example.org", "hash", [NewMailbox("INBOX")])

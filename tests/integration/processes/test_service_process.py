@@ -8,7 +8,6 @@ import re
 import signal
 import socket
 import subprocess
-import sys
 import tempfile
 import time
 from pathlib import Path
@@ -143,6 +142,7 @@ def _end(process: Started) -> int:
 class EmbeddedDefaultsTests(ProcessTests):
     """A new user's first steps."""
 
+    @long_test
     def test_example_commands_printed_in_demo_mode_work_when_pasted_into_a_shell(self) -> None:
         process = self.twistd()
         said = self.wait_for_output("ls '")
@@ -152,14 +152,13 @@ class EmbeddedDefaultsTests(ProcessTests):
         password = self.state / "demo-password"
         self.assertEqual(password.stat().st_mode & 0o777, 0o600)
         self.assertNotIn(self.password(), said + self.log.read_text())
-        run("/bin/sh", "-c", deliver.replace("python3", sys.executable, 1))
-        read = read.replace("python3", sys.executable, 1)
+        run("/bin/sh", "-c", deliver)
         self.assertIn("It works", run("/bin/sh", "-c", read).stdout)
         self.assertIn("demo-password", run("/bin/sh", "-c", look).stdout)
         [(_, data)] = self.inbox()
         self.assertIn(b"It works", data)
         self.assertIn(b"From: you@example.org\r\nTo: demo@example.org\r\n", data)
-        run("/bin/sh", "-c", deliver.replace("python3", sys.executable, 1))
+        run("/bin/sh", "-c", deliver)
         (_, first), (_, second) = self.inbox()
         self.assertEqual(first, data)
         self.assertIn(second[second.index(b"It works") :].decode().strip(), run("/bin/sh", "-c", read).stdout)
@@ -179,7 +178,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         make_state(self.state)
         process = self.twistd()
         deliver = next(line for line in self.wait_for_output("ls '").splitlines() if line[:1] not in "#")
-        run("/bin/sh", "-c", deliver.replace("python3", sys.executable, 1))
+        run("/bin/sh", "-c", deliver)
         before = self.inbox()
         process.kill()
         process.wait()
@@ -305,6 +304,7 @@ def _find_processes(state: Path) -> list[str]:
 class ProductionModeTests(ProcessTests):
     """A server that is started without --try."""
 
+    @long_test
     def test_production_server_creates_no_demo_account(self) -> None:
         make_state(self.state)
         other, free = free_ports(2)
@@ -333,6 +333,7 @@ class FailureTests(ProcessTests):
         self.assertNotIn("Unhandled", said)
         return said
 
+    @long_test
     def test_server_fails_to_start_if_its_port_is_in_use_and_suggests_another(self) -> None:
         make_state(self.state)
         with socket.socket() as taken:

@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from twisted.trial import unittest
+from tests.needs import require
 
 SLAPD = Path("/usr/sbin/slapd")
 SUFFIX = "dc=example,dc=org"
@@ -47,12 +47,9 @@ class Slapd:
     """A running server. It accepts binds with an empty password, as Active Directory does."""
 
     def __init__(self) -> None:
-        try:
-            import ldap
-        except ImportError:
-            raise unittest.SkipTest("python-ldap is not installed") from None
-        if not SLAPD.exists():
-            raise unittest.SkipTest("slapd is not installed")
+        require("python-ldap", "slapd", "openssl")
+        import ldap
+
         folder = Path(tempfile.mkdtemp(prefix="sora-test-slapd-"))
         atexit.register(shutil.rmtree, folder, ignore_errors=True)
         self.certificate = folder / "certificate.pem"

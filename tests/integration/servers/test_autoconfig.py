@@ -1,7 +1,6 @@
 """Tests of client autoconfiguration on a complete server; openssl verifies the profile for Apple devices."""
 
 import plistlib
-import shutil
 import ssl
 import subprocess
 import urllib.error
@@ -13,6 +12,7 @@ from pathlib import Path
 from sora.core.listening import TcpAddress
 from sora.servers.http.autoconfig import OUTLOOK_PATH
 from tests.integration.serving import HOST, ServiceTests, in_thread
+from tests.needs import require
 from tests.unit.net.authorities import LEAF, MIDDLE, ROOT
 
 TABLES = """
@@ -76,11 +76,9 @@ class AutoconfigTests(ServiceTests):
         self.assertEqual(refused.exception.code, 404)
         refused.exception.close()
         signed = await self.fetch("/apple.mobileconfig?email=anna@example.org")
-        openssl = shutil.which("openssl")
-        if openssl is None:
-            self.skipTest("there is no openssl")
+        require("openssl")
         command = [
-            openssl,
+            "openssl",
             "smime",
             "-verify",
             "-inform",

@@ -15,6 +15,7 @@ from tests.integration.serving import (
     in_thread,
     message,
 )
+from tests.long import long_test
 
 LIMITED_SERVER = """
 [servers.hasty]
@@ -61,13 +62,15 @@ class CommandTimeTests(ServiceTests):
         self.assertEqual((await in_thread(client.uid, "SEARCH", "ALL"))[1], [b"1"])
         self.assertEqual((await in_thread(client.uid, "MOVE", "1", "Trash"))[0], "OK")
         self.assertEqual((await in_thread(client.uid, "SEARCH", "ALL"))[1], [b""])
-        self.assertEqual(self.sql(OPEN), [(0,)])
+        # A background job may be in a transaction just now, but none may stay open.
+        await self.until(lambda: self.sql(OPEN) == [(0,)])
         await in_thread(client.logout)
 
 
 class ConnectionsTests(ServiceTests):
     """Many connections of one account."""
 
+    @long_test
     async def test_imap_idle_still_reports_new_mail_after_many_other_sessions_have_ended(self) -> None:
         sora, answers = await self.serve()
         idlers: list[Idler] = [await self.idle(answers) for _ in range(WATCHED)]

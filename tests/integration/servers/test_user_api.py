@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import shutil
 import subprocess
 import time
 import urllib.error
@@ -25,6 +24,8 @@ from tests.integration.serving import (
     in_thread,
     message,
 )
+from tests.long import long_test
+from tests.needs import require
 
 ROOT = Path(__file__).resolve().parents[3]
 TABLE = f"""
@@ -87,9 +88,9 @@ class UserApiTests(ServiceTests):
     async def browser(self, answers: RunningServer, token: str | None = None) -> Browser:
         return await in_thread(Browser, answers.ports["http_user_api"], token)  # type: ignore[no-any-return]
 
+    @long_test
     async def test_every_curl_example_in_the_user_api_documentation_works(self) -> None:
-        if shutil.which("curl") is None:
-            self.skipTest("there is no curl")
+        require("curl")
         await self.store.accounts.create("ann@example.org", PASSWORD_HASH, DEFAULT_MAILBOXES)
         _, answers = await self.serve(TABLE)
         lines = LINE.findall((ROOT / "docs/reference/user-api.md").read_text())
@@ -156,6 +157,7 @@ class UserApiTests(ServiceTests):
             await self.pause(0.1)
         self.fail("the server did not hear of it")
 
+    @long_test
     async def test_jmap_creates_a_large_draft_with_an_attachment(self) -> None:
         _, answers = await self.serve(TABLE)
         port = answers.ports["http_user_api"]

@@ -2,7 +2,6 @@
 
 import json
 import os
-import shutil
 import ssl
 import subprocess
 import urllib.request
@@ -11,8 +10,9 @@ from pwd import getpwuid
 from typing import Any
 
 from sora.host.setup.web_server import _NGINX_LOCATION, _NGINX_WEBMAIL
-from tests.integration.clients.programs import die_with_parent, environment, free_ports, wait_until_listening
+from tests.integration.clients.programs import die_with_parent, free_ports, wait_until_listening
 from tests.integration.serving import ANNA, HOST, PASSWORD, ServiceTests, in_thread, message
+from tests.needs import require
 
 TABLE = f"""
 [servers.http_user_api]
@@ -52,9 +52,7 @@ class WebServerTests(ServiceTests):
 
     async def nginx(self, port: int) -> int:
         """Start nginx in front of a port, and return nginx's port."""
-        program = shutil.which("nginx", path=environment()["PATH"])
-        if program is None:
-            self.skipTest("there is no nginx")
+        require("nginx")
         [own] = free_ports(1)
         certificate = next(self.state.rglob("tls-cert.pem"))
         folder = self.state / "nginx"
@@ -75,7 +73,7 @@ class WebServerTests(ServiceTests):
         log = folder / "log"
         with log.open("wb") as output:
             process = subprocess.Popen(
-                [program, "-p", str(folder), "-c", str(file)],
+                ["nginx", "-p", str(folder), "-c", str(file)],
                 stdout=output,
                 stderr=output,
                 preexec_fn=die_with_parent,  # noqa: PLW1509  calls nothing that takes a lock

@@ -11,7 +11,8 @@ from typing import Any
 
 from sora.core.listening import TcpAddress
 from tests.integration.serving import HOST, PASSWORD, RunningServer, ServiceTests, in_thread
-from tests.integration.webmail.browser import Browser, program
+from tests.integration.webmail.browser import Browser
+from tests.needs import require
 
 KEY = "a-key-of-operators"
 TABLE = f"""
@@ -114,8 +115,7 @@ class AdminPageTests(ServiceTests):
 
     async def visit(self, visitor: Callable[[AdminPageUser], Any]) -> None:
         """Start a server, run the visitor in a thread, and assert that the page logged no errors."""
-        if program() is None:
-            self.skipTest("there is no Chromium")
+        require("chromium")
         relay = socket.socket()
         self.addCleanup(relay.close)
         relay.bind((HOST, 0))

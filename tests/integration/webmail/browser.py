@@ -7,15 +7,14 @@ import itertools
 import json
 import os
 import select
-import shutil
 import signal
 import time
 from pathlib import Path
 from typing import Any, Final
 
-PROGRAMS: Final = ("chromium", "chromium-browser", "google-chrome", "chrome")
-HEADLESS_SHELLS: Final = ("chromium-headless-shell", "chrome-headless-shell")
-"""Chromium's engine without the browser around it. It needs a third less processor time."""
+from tests.host_guard import HOST_PATH
+from tests.needs import BROWSERS, HEADLESS_SHELLS, find_program
+
 LIMIT: Final = 90.0
 """Timeout in seconds for each operation."""
 UNUSED_FEATURES: Final = (
@@ -27,15 +26,6 @@ STORED_DATA: Final = "indexeddb,service_workers,cache_storage"
 KEYS: Final = {"Tab": 9, "Enter": 13, "Escape": 27, " ": 32, "ArrowLeft": 37, "ArrowRight": 39, "ArrowDown": 40}
 
 
-def program() -> str | None:
-    """Return the path of Chromium, or None if it is not installed."""
-    return _find_program(PROGRAMS)
-
-
-def _find_program(names: tuple[str, ...]) -> str | None:
-    return next((found for name in names if (found := shutil.which(name)) is not None), None)
-
-
 class Browser:
     """One page of a browser that can resolve no other host; all methods block."""
 
@@ -44,7 +34,7 @@ class Browser:
 
         A headless shell is preferred unless `is_complete`. It has no notifications, and cannot install pages.
         """
-        found = program() if is_complete else _find_program((*HEADLESS_SHELLS, *PROGRAMS))
+        found = find_program(*BROWSERS) if is_complete else find_program(*HEADLESS_SHELLS, *BROWSERS)
         if found is None:
             raise FileNotFoundError("there is no Chromium")
         theirs, self._to = os.pipe()
@@ -72,7 +62,7 @@ class Browser:
             self._pid = os.posix_spawn(
                 found,
                 arguments,
-                {**os.environ, "HOME": str(profile)},
+                {**os.environ, "HOME": str(profile), "PATH": HOST_PATH},
                 file_actions=[
                     *((os.POSIX_SPAWN_DUP2, nothing.fileno(), number) for number in (0, 1, 2)),
                     *((os.POSIX_SPAWN_DUP2, one, number) for one, number in zip(high, (3, 4), strict=True)),

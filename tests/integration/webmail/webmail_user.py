@@ -21,7 +21,8 @@ from twisted.internet.threads import blockingCallFromThread
 
 from tests.integration.package_resources import share_in_package
 from tests.integration.serving import ANNA, HOST, PASSWORD, RunningServer, ServiceTests, in_thread
-from tests.integration.webmail.browser import Browser, program
+from tests.integration.webmail.browser import Browser
+from tests.needs import require
 
 TABLE = f"""
 [servers.http_user_api]
@@ -220,8 +221,7 @@ class WebmailTests(ServiceTests):
     """Whether each test gets a browser of its own, which has permissions and notifications and can install pages."""
 
     async def _set_up(self) -> None:
-        if program() is None:
-            self.skipTest("there is no Chromium")
+        require("chromium")
         await super()._set_up()
         # The browser caches downloads by the ids of their Emails.
         self.sql("SELECT setval('email_ids', %s)", [1 + next(_test_numbers) * _EMAIL_IDS_PER_TEST])

@@ -1,7 +1,6 @@
 """Tests of shell completion, `--json` and the manual page."""
 
 import json
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -12,6 +11,8 @@ from sora.admin.cli import main
 from sora.admin.command_group import TEXT_COMMANDS
 from sora.admin.completion import SHELLS, make_script
 from sora.admin.manual import iterate_commands, make_page
+from tests.integration.clients.programs import run
+from tests.needs import require
 from tests.unit.admin.test_cli import USER, CliTestCase
 
 COMPLETION_PROBES = """
@@ -27,28 +28,17 @@ class ShellTests(CliTestCase):
     """Scripts for shells."""
 
     def test_bash_completion_suggests_commands_and_options(self) -> None:
-        bash = shutil.which("bash")
-        if bash is None:
-            raise unittest.SkipTest("there is no bash")
         text = self.run_ok("completion", "bash").replace("complete -o", "# complete -o") + COMPLETION_PROBES
-        said = subprocess.run([bash], input=text, capture_output=True, text=True, timeout=30, check=True)
+        said = subprocess.run(["bash"], input=text, capture_output=True, text=True, timeout=30, check=True)
         self.assertEqual(
             said.stdout.splitlines(), ["accounts", "--state --status", "active suspended deleted", "mailboxes"]
         )
 
     def test_completion_scripts_pass_each_shells_syntax_check(self) -> None:
+        require("zsh", "fish")
         for shell in SHELLS:
-            program = shutil.which(shell)
-            if program is not None:
-                given = subprocess.run(
-                    [program, "-n"],
-                    check=False,
-                    input=make_script(main, shell),
-                    text=True,
-                    capture_output=True,
-                    timeout=30,
-                )
-                self.assertEqual((given.returncode, given.stderr), (0, ""), shell)
+            done = run(shell, "-n", stdin=make_script(main, shell), home=self.folder)
+            self.assertEqual(done.stderr, "", shell)
 
 
 class JsonTests(CliTestCase):
@@ -79,12 +69,10 @@ class ManualTests(unittest.SynchronousTestCase):
                     self.assertTrue(parameter.help, f"{typed} {parameter.opts}")
 
     def test_groff_renders_the_man_page_without_warnings(self) -> None:
-        groff = shutil.which("groff")
-        if groff is None:
-            raise unittest.SkipTest("there is no groff")
+        require("groff")
         file = Path(self.mktemp())
         file.write_text(make_page(main), "utf-8")
-        arguments = [groff, "-k", "-man", "-Tutf8", "-ww", str(file)]
+        arguments = ["groff", "-k", "-man", "-Tutf8", "-ww", str(file)]
         said = subprocess.run(arguments, capture_output=True, timeout=60, check=True)
         self.assertEqual(said.stderr, b"")
         self.assertIn("SORA-ADMIN(1)", said.stdout.decode())

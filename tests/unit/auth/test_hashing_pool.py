@@ -139,4 +139,6 @@ class PoolTests(unittest.TestCase):
         self.assertEqual(user.address, "a@example.org")
 
     def test_stopping_a_password_hashing_pool_that_never_started_is_harmless(self) -> None:
-        HashingPool(reactor).stop()
+        pool = HashingPool(reactor)
+        pool.stop()
+        self.failureResultOf(pool.run(ANY_REQUESTER, int), Busy)

@@ -1,7 +1,6 @@
 """The preloaded library that makes syncs slow."""
 
 import os
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -9,6 +8,8 @@ from pathlib import Path
 from bench.processes import ProcessTree
 from bench.slow_sync import compile_slow_sync
 from twisted.trial import unittest
+
+from tests.needs import require
 
 SECONDS = 0.02
 PROGRAM = """
@@ -26,9 +27,8 @@ except OSError as error:
 
 
 class SlowSyncTests(unittest.SynchronousTestCase):
-    skip = None if shutil.which("cc") else "there is no C compiler"
-
     def setUp(self) -> None:
+        require("cc")
         self.directory = Path(self.mktemp()).resolve()
         self.directory.mkdir()
         self.slow_sync = compile_slow_sync(self.directory, SECONDS)

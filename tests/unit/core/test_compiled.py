@@ -12,17 +12,18 @@ import sora.core.signatures
 import sora.mail.reading.part_reader
 import sora.mime.describe
 import sora.protocols.lmtp.framer  # noqa: F401  the modules with compiled functions
-from sora.core.compiled import IS_COMPILED, REFERENCES
+from sora.core.compiled import REFERENCES
 from sora.mime.headers import split_lines
 from tests.faults import octets
 from tests.long import long_test
+from tests.needs import require
 
 
 class CompiledTests(unittest.SynchronousTestCase):
     """The module that was built, if there is a compiler."""
 
-    if not IS_COMPILED:
-        skip = "nothing was compiled, or it is turned off"
+    def setUp(self) -> None:
+        require("compiled module")
 
     def test_c_functions_match_their_python_equivalents(self) -> None:
         module = importlib.import_module("sora.core._octets")

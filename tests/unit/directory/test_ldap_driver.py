@@ -8,6 +8,7 @@ from sora.config.directory import DirectorySection, LdapSection
 from sora.core.errors import DirectoryUnavailable
 from sora.directory.people import DirectoryPerson, PasswordVerdict
 from sora.protocols.sasl.passwords import generate_password
+from tests.needs import require
 
 ANN = DirectoryPerson(id="1", label="cn=ann", addresses=())
 
@@ -16,12 +17,11 @@ class LdapDriverTests(unittest.SynchronousTestCase):
     """Each bind takes the next of `answers`: an error, or None for success."""
 
     def setUp(self) -> None:
-        try:
-            import ldap
+        require("python-ldap")
+        import ldap
 
-            from sora.directory.ldap_driver import LdapConnection
-        except ImportError:
-            raise unittest.SkipTest("python-ldap is not installed") from None
+        from sora.directory.ldap_driver import LdapConnection
+
         self.ldap, self.opened = ldap, 0
         self.answers: list[Exception | None] = []
         self.patch(ldap, "initialize", self.open_handle)

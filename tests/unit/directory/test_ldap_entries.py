@@ -16,6 +16,7 @@ from sora.directory.ldap_entries import (
     select_referrals,
 )
 from sora.directory.people import read_quota
+from tests.needs import require
 
 SECTION = LdapSection(preset="active-directory", filter="(a=b)").apply_preset()
 
@@ -116,10 +117,9 @@ class LdapEntryTests(unittest.SynchronousTestCase):
         self.assertEqual(select_referrals(urls), {"ou=far away,dc=a"})
 
     def test_ldap_driver_reads_all_ranges_of_a_large_member_attribute(self) -> None:
-        try:
-            from sora.directory.ldap_driver import LdapConnection
-        except ImportError:
-            raise unittest.SkipTest("python-ldap is not installed") from None
+        require("python-ldap")
+        from sora.directory.ldap_driver import LdapConnection
+
         ranges = {"member;range=1-*": {"member;range=1-1": [b"b"]}, "member;range=2-*": {"member;range=2-*": [b"c"]}}
 
         class Handle:

@@ -6,11 +6,12 @@ from typing import Any
 
 from twisted.trial import unittest
 
-from sora.core.compiled import IS_COMPILED, REFERENCES
+from sora.core.compiled import REFERENCES
 from sora.core.text import fold_text
 from sora.mime import describe
 from sora.mime.text import unescape
 from tests.faults.octets import USUAL
+from tests.needs import require
 from tests.property.odd_mail import corpus
 
 HEADER = b"From: a@example.org\r\nSubject: x\r\n"
@@ -31,8 +32,8 @@ PIECES = (
 
 
 class UsualMessageTests(unittest.SynchronousTestCase):
-    if not IS_COMPILED:
-        skip = "nothing was compiled, or it is turned off"
+    def setUp(self) -> None:
+        require("compiled module")
 
     def read(self, raw: bytes) -> tuple[Any, ...] | None:
         """Return what the compiled function returns, which is either None or the same as without it."""

@@ -93,6 +93,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         self.patch(host, "has_program", lambda _: True)
         self.patch(host, "start_service", lambda name, again: restarted.append(name))
         self.patch(new_host, "set_up_restored_host", lambda *_, **__: None)
+        self.patch(postfix, "Postfix", lambda: SimpleNamespace(apply_changes=lambda *_: []))
         planned.start_services()
         self.assertEqual(restarted, ["postsrsd"])
 

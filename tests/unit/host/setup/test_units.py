@@ -81,6 +81,7 @@ class BackupUnitTests(CliTestCase):
     def test_quickstart_generates_a_valid_backup_encryption_key(self) -> None:
         written: dict[Path, Any] = {}
         self.patch(host, "has_account", lambda: True)
+        self.patch(host, "install_packages", lambda _: None)
         self.patch(host, "make_folder", lambda *_, **__: None)
         self.patch(host, "write_secret", lambda path, text, **_: written.update({path: text}))
         planned = plan.make_plan(self.site, None, PROGRAMS, wants_spam_filter=False)

@@ -16,6 +16,8 @@ from sora.migration.mail_files.files import LEVELS_MAX, open_root
 from sora.migration.mail_files.reading import FileMessage, MailFiles, UnreadableFilePart
 from sora.migration.mail_files.sources import ImportSources
 from sora.migration.safe_files import PathUnreadable
+from tests.long import long_test
+from tests.needs import require
 
 MESSAGE = b"Subject: one\r\n\r\ntext\r\n"
 MBOX = b"From \r\n" + MESSAGE + b"\r\n"
@@ -188,6 +190,7 @@ class ArchiveTests(SourcesCase):
         self.assertEqual((found, len(wrong)), (["etc/b", "c"], 4))
         self.assertTrue(all("links are not followed" in reason for reason in wrong), wrong)
 
+    @long_test
     def test_import_refuses_an_xz_file_with_a_huge_dictionary(self) -> None:
         filters = [{"id": lzma.FILTER_LZMA2, "dict_size": 2**28}]
         self.write("a.xz", lzma.compress(MBOX, filters=filters))
@@ -261,8 +264,7 @@ class GuardTests(SourcesCase):
         self.assertEqual(self.read_after_replacing(self.file, os.mkfifo), ([], ["it is no file"]))
 
     def test_import_refuses_a_hard_link_to_a_file_owned_by_root(self) -> None:
-        if os.geteuid() != 0:
-            self.skipTest("only root can own the file")
+        require("root")
         found, wrong = self.read_after_replacing(self.file, lambda path: os.link(self.secret, path))
         self.assertEqual((found, len(wrong)), ([], 1))
         self.assertIn("hard link", wrong[0])

@@ -4,9 +4,8 @@ import bz2
 import gzip
 import lzma
 import struct
-from importlib.util import find_spec
 
-from twisted.trial.unittest import SkipTest, SynchronousTestCase
+from twisted.trial.unittest import SynchronousTestCase
 
 from sora.core.flags import ANSWERED, DELETED, DRAFT, FLAGGED, SEEN
 from sora.core.rights import RightsGrant
@@ -215,8 +214,6 @@ class CompressionTests(SynchronousTestCase):
                 compressed.unpack_message(pack(self.text)[:-20], 10_000)
 
     def test_zstandard_compressed_message_is_decompressed(self) -> None:
-        if find_spec("zstandard") is None:
-            raise SkipTest("zstandard is not installed")
         import zstandard
 
         packed = zstandard.compress(self.text)
@@ -226,8 +223,6 @@ class CompressionTests(SynchronousTestCase):
                 compressed.unpack_message(data, most)
 
     def test_dovecot_lz4_message_is_decompressed(self) -> None:
-        if find_spec("lz4") is None:
-            raise SkipTest("lz4 is not installed")
         from lz4 import block
 
         chunks = [block.compress(part, store_size=False) for part in (self.text[:3000], self.text[3000:])]

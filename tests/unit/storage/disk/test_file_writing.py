@@ -8,6 +8,7 @@ from twisted.trial import unittest
 
 from sora.storage.disk.file_writing import make_folders
 from sora.storage.disk.object_store import DirectoryObjectStore
+from tests.needs import require
 
 OTHER_UID = 12_345
 
@@ -15,10 +16,8 @@ OTHER_UID = 12_345
 class OwnershipTests(unittest.TestCase):
     """Root writes into another user's directory."""
 
-    if os.geteuid() != 0:
-        skip = "only root makes files for others"
-
     def setUp(self) -> None:
+        require("root")
         self.path = Path(self.mktemp())
         self.path.mkdir()
         os.chown(self.path, OTHER_UID, OTHER_UID)

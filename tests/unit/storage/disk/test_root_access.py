@@ -29,6 +29,7 @@ from sora.storage.disk.root_access import (
     read_file_safely,
     write_file_safely,
 )
+from tests.needs import require
 
 OTHER = FileOwner(65534, 65534)
 
@@ -36,9 +37,8 @@ OTHER = FileOwner(65534, 65534)
 class RootAccessTests(unittest.TestCase):
     """`theirs` belongs to another account, `closed` is only for root."""
 
-    skip = None if os.geteuid() == 0 else "needs root"
-
     def setUp(self) -> None:
+        require("root")
         self.top = Path(tempfile.mkdtemp(prefix="sora-test-links-"))
         self.addCleanup(shutil.rmtree, self.top)
         self.top.chmod(0o755)
