@@ -19,16 +19,18 @@ _CERTIFICATES: Final = "/etc/host-certificates.crt"
 _ENVIRONMENT: Final = (
     *("env", "-i", "HOME=/root", "LANG=C.UTF-8", "DEBIAN_FRONTEND=noninteractive"),
     "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+    "AWS_EC2_METADATA_DISABLED=true",
     # A mirror of packages may have a certificate that only this host trusts.
     f"PIP_CERT={_CERTIFICATES}",
 )
+_MACHINE: Final = f"sora-{os.getpid()}"
 _SHELL: Final = ("bash", "-o", "pipefail", "-ec")
 
 
 class CleanDebian:
-    """A minimal Debian with systemd."""
+    """A minimal Debian. It has systemd if it is bootable."""
 
-    def __init__(self, root: Path, source: str) -> None:
+    def __init__(self, root: Path, source: str, *, is_bootable: bool = True) -> None:
         """`source` is the code name of a release, or a folder that debootstrap has filled."""
         self.root = root
         self._container: subprocess.Popen[bytes] | None = None
@@ -36,19 +38,33 @@ class CleanDebian:
         if Path(source).is_absolute():
             _run("cp", "-a", source, str(root))
         else:
-            _run("debootstrap", "--variant=minbase", "--include=systemd-sysv,dbus,ca-certificates", source, str(root))
+            additions = ["--include=systemd-sysv,dbus,ca-certificates"] if is_bootable else []
+            _run("debootstrap", "--variant=minbase", *additions, source, str(root))
+        if not is_bootable:
+            # Packages must not start their services, because the network is that of the host.
+            (root / "usr/sbin/policy-rc.d").write_text("#!/bin/sh\nexit 101\n")
+            (root / "usr/sbin/policy-rc.d").chmod(0o755)
+            (root / "etc/hosts").write_text(f"{Path('/etc/hosts').read_text()}\n127.0.1.1 {_MACHINE}\n")
         shutil.copyfile("/etc/ssl/certs/ca-certificates.crt", root / _CERTIFICATES.lstrip("/"))
         (root / "etc/dpkg/dpkg.cfg.d/without-sync").write_text("force-unsafe-io\n")
         (root / "etc/hostname").write_text("mail.example.org\n")
 
     @property
     def _nspawn(self) -> list[str]:
-        machine = f"--machine=sora-{os.getpid()}"
+        machine = f"--machine={_MACHINE}"
         return ["systemd-nspawn", "--quiet", f"--directory={self.root}", machine, "--register=no", "--keep-unit"]
+
+    def make_command(self, script: str, user: str = "root") -> list[str]:
+        """Return the command that runs a script with the network, while the system is not booted."""
+        # As on a real machine, /tmp is on the disk, /dev/shm has half of the memory, and no system call is filtered.
+        switches = ["env", "SYSTEMD_NSPAWN_TMPFS_TMP=0", "SYSTEMD_SECCOMP=0"]
+        options = ["--tmpfs=/dev/shm:mode=1777", "--capability=CAP_NET_ADMIN", "--as-pid2", "--console=pipe"]
+        home = [] if user == "root" else [f"HOME=/home/{user}"]
+        return [*switches, *self._nspawn, *options, f"--user={user}", *_ENVIRONMENT, *home, *_SHELL, script]
 
     def run_with_network(self, script: str) -> str:
         """Run a script as root while the system is not booted, and return its output. Raises `ProgramFailed`."""
-        return _run(*self._nspawn, "--console=pipe", *_ENVIRONMENT, *_SHELL, script)
+        return _run(*self.make_command(script))
 
     def run(self, script: str, answers: Sequence[str] | None = None) -> str:
         """Run a script as root in the booted system, and return its output. Raises `ProgramFailed`."""

@@ -1,0 +1,1 @@
+"""The continuous integration. It uses only the standard library, because it starts before any installation."""
