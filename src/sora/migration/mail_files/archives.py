@@ -95,8 +95,9 @@ class _LimitedTarHeader(tarfile.TarInfo):
             header = cls.frombuf(block, archive.encoding, archive.errors)
             header.offset = offset
             return header._proc_member(archive)
-        except tarfile.HeaderError as error:
-            if not block.strip(b"\0"):
+        except (tarfile.HeaderError, IndexError) as error:
+            # Only zeros in place of two blocks mark the end (POSIX pax). Anything else may hide further files.
+            if block and not (block + archive.fileobj.read(tarfile.BLOCKSIZE)).strip(b"\0"):
                 raise
             # The library would take a `HeaderError` for the end of the archive.
             raise tarfile.ReadError(f"the archive is damaged or cut off: {error}") from None

@@ -216,6 +216,17 @@ class ArchiveTests(SourcesCase):
         self.assertEqual(found, ["a"])
         self.assertIn("negative size", reason)
 
+    def test_import_reports_a_tar_archive_that_is_cut_off_between_two_files(self) -> None:
+        self.write("a.tar", self.tar("w:", (tarfile.TarInfo("a"), MBOX), (tarfile.TarInfo("b"), MBOX))[:1_024])
+        found, [reason] = self.read()
+        self.assertEqual(found, ["a"])
+        self.assertIn("cut off", reason)
+
+    def test_import_reports_a_tar_archive_in_which_a_header_is_wiped_out(self) -> None:
+        data = self.tar("w:", (tarfile.TarInfo("a"), MBOX), (tarfile.TarInfo("b"), MBOX))
+        self.write("a.tar", data[:1_024] + bytes(512) + data[1_536:])
+        self.assertIn("damaged", self.read()[1][0])
+
     def test_import_accepts_a_tar_archive_that_is_cut_off_in_its_padding(self) -> None:
         self.write("a.tar", self.tar("w:", (tarfile.TarInfo("a"), MBOX))[:1_100])
         self.assertEqual(self.read(), (["a"], []))
