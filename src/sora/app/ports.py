@@ -2,6 +2,7 @@
 
 import socket
 from collections.abc import Mapping
+from itertools import count
 from typing import Final
 
 import attrs
@@ -78,6 +79,13 @@ def _is_forbidden(port: int) -> bool:
     return False
 
 
+def suggest_port(configuration: Configuration, name: str) -> str:
+    """Return `NAME=PORT` with the first port above that of a server which no other server has."""
+    addresses = {one.name: one.listen_address for one in configuration.servers.values() if one.addr}
+    ports = {key: address.port for key, address in addresses.items() if isinstance(address, TcpAddress)}
+    return f"{name}={next(port for port in count(ports[name]) if port not in ports.values())}"
+
+
 def explain_taken_port(complaint: str, configuration: Configuration, *, with_demo_account: bool) -> str:
     """Add a remedy to the message that a server's port is in use; `with_demo_account`: `make run` started it."""
     if not isinstance(complaint, TakenAddressComplaint):
@@ -85,7 +93,7 @@ def explain_taken_port(complaint: str, configuration: Configuration, *, with_dem
     for server in configuration.servers.values():
         address = server.listen_address if server.addr else None
         if isinstance(address, TcpAddress) and address == complaint.address:
-            free = f"{server.name}={address.port + 1}"
+            free = suggest_port(configuration, server.name)
             setting = f"set servers.{server.name}.addr, or start with --ports {free}"
             remedy = f"make run PORTS={free}" if with_demo_account else setting
             return f"{complaint}; to use another port: {remedy}"

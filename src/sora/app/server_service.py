@@ -25,7 +25,7 @@ from sora.app.monitoring import health
 from sora.app.monitoring.history import FigureHistory
 from sora.app.monitoring.metrics_servers import MetricsServers
 from sora.app.monitoring.process_metrics import DiskFigures, ProcessFigures, run_scrape_step
-from sora.app.ports import explain_taken_port, omit_server, reserve_port
+from sora.app.ports import explain_taken_port, omit_server, reserve_port, suggest_port
 from sora.app.shared_state.nodes import ClusterNodes
 from sora.app.wiring.certificates import CertificateExpiryMetrics
 from sora.config.model import Configuration
@@ -263,12 +263,13 @@ class ServerService(MultiService):
         try:
             self._reserved_port = reserve_port(self.configuration, name)
         except ConfigurationInvalid as error:
+            other = suggest_port(self.configuration, name)
             self.log.warn(
                 "starting without {server}: {reason}; to use another port: {remedy}",
                 event="server-omitted",
                 server=name,
                 reason=error.complaints[0],
-                remedy=f"make run PORTS={name}=PORT" if self.with_demo_account else f"start with --ports {name}=PORT",
+                remedy=f"make run PORTS={other}" if self.with_demo_account else f"start with --ports {other}",
             )
             self.configuration = omit_server(self.configuration, name)
             read = self._read_configuration

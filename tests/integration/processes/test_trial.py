@@ -141,7 +141,7 @@ class Pop3PortTests(ProcessTests):
     def test_server_starts_and_reloads_without_pop3_if_its_default_port_is_taken(self) -> None:
         process = self.start_server()
         self.assertEqual(self.read_greeting(self.ports["imap"]), b"* OK")
-        self.assertRegex(self.log.read_text(), "starting without pop3: .* --ports pop3=PORT")
+        self.assertRegex(self.log.read_text(), "starting without pop3: .* --ports pop3=[0-9]+")
         self.reload_and_replace_workers(process)
         self.assertEqual(self.read_greeting(self.ports["imap"]), b"* OK")
 

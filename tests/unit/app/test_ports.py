@@ -7,7 +7,7 @@ from twisted.python import usage
 from twisted.trial import unittest
 
 from sora.app import ports
-from sora.app.ports import apply_ports, explain_taken_port, parse_ports
+from sora.app.ports import apply_ports, explain_taken_port, parse_ports, suggest_port
 from sora.config.load import parse_configuration
 from sora.core.errors import ConfigurationInvalid
 from sora.core.listening import TcpAddress
@@ -49,6 +49,10 @@ class PortsTests(unittest.SynchronousTestCase):
             explain_taken_port(told, configuration, with_demo_account=False),
         )
         self.assertEqual(explain_taken_port("no room", configuration, with_demo_account=True), "no room")
+
+    def test_suggested_port_is_not_that_of_another_server(self) -> None:
+        configuration = apply_ports(parse_configuration(""), {"imap": 1080, "lmtp": 1081})
+        self.assertEqual(suggest_port(configuration, "imap"), "imap=1082")
 
 
 class ExtraServerTests(unittest.SynchronousTestCase):
