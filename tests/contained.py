@@ -15,6 +15,7 @@ import math
 import os
 import shutil
 import signal
+import stat
 import subprocess
 import sys
 import tempfile
@@ -42,6 +43,8 @@ FAILED_LOGS: Final = Path("_trial_temp_failed")
 MEMORY_FOLDER: Final = Path("/dev/shm")
 MEMORY_NEEDED: Final = 3 << 30
 """Octets that must be free in `MEMORY_FOLDER`: `make test` uses a third of that on two processors."""
+PARENT_LENGTH_MAX: Final = 20
+"""Bytes in the path of the folder for runs. The path of a socket far below it has at most 107."""
 DIRECTORY_PREFIX: Final = "sora-run-"
 NAMESPACE_PREFIX: Final = "netns-"
 """The prefix of files in the directory that name the network namespaces of the run."""
@@ -55,6 +58,7 @@ def main(command: list[str]) -> int:
     directory, lock = make_locked_directory(parent)
     # Root starts some servers as other users.
     directory.chmod(0o1777)
+    os.umask(0o022)
     outcome_reader, outcome_writer = os.pipe()
     watcher = subprocess.Popen(
         [sys.executable, "-m", "tests.contained", "--watch", str(directory)],
@@ -118,7 +122,14 @@ def choose_parent_folder() -> Path:
         system = os.statvfs(MEMORY_FOLDER)
         if system.f_bavail * system.f_frsize >= MEMORY_NEEDED and not system.f_flag & os.ST_NOEXEC:
             return MEMORY_FOLDER
-    return Path(tempfile.gettempdir())
+    folder = Path(tempfile.gettempdir())
+    is_closed = os.geteuid() == 0 and not all(one.stat().st_mode & stat.S_IXOTH for one in (folder, *folder.parents))
+    is_within_run = DIRECTORY_PREFIX in str(folder)
+    if is_within_run or not (is_closed or len(bytes(folder)) > PARENT_LENGTH_MAX):
+        return folder
+    reason = "closed to the account of PostgreSQL" if is_closed else "too long for the paths of sockets"
+    sys.stderr.write(f"The tests use /tmp, because {folder} is {reason}.\n")
+    return Path("/tmp")
 
 
 def _wait_briefly(process: "subprocess.Popen[bytes]") -> int | None:

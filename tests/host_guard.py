@@ -5,7 +5,7 @@
 | start a program that is not in `BASIC_PROGRAMS`, not its own, and not named in `require` | `FileNotFoundError` |
 | read one of `MAIL_HOST_PATHS` | `FileNotFoundError` |
 | change a file outside the temporary folder and the checkout | `PermissionError` |
-| connect to a socket of the host, or to a TCP port below 1024 | `ConnectionRefusedError` |
+| connect to another machine, or to a socket or a TCP port of the host's services | `ConnectionRefusedError` |
 
 These rules hold in trial's processes, and in the programs that `warm.py` starts. Other programs inherit a `PATH` with
 only the allowed programs. Under root, they also inherit a read-only view of the host (`read_only_host.py`).
@@ -15,6 +15,7 @@ import atexit
 import errno
 import functools
 import os
+import re
 import shutil
 import socket
 import sys
@@ -49,7 +50,15 @@ PROGRAMS_VARIABLE: Final = "SORA_TEST_PROGRAMS"
 _PATH_VARIABLE: Final = "SORA_TEST_HOST_PATH"
 HOST_PATH: Final = os.environ.get(_PATH_VARIABLE) or os.pathsep.join([*os.get_exec_path(), "/usr/sbin", "/sbin"])
 """The search path with all programs of the host."""
+_PORTS_VARIABLE: Final = "SORA_TEST_HOST_PORTS"
+_HOST_VARIABLE: Final = re.compile(
+    r"SORA_(?!TEST_|COMPILED|LAB_|MODEL_|MOVE|\w+_MESSAGES)|PG|AWS_|NOTIFY_SOCKET|RUNTIME_DIRECTORY|(?i:\w+_proxy$)"
+)
+"""Variables that would lead a program to a real server. Those of sora that are excepted control the tests."""
 _FIRST_UNPRIVILEGED_PORT: Final = 1024
+FIRST_TEST_PORT: Final = 20_000
+_OWN_ADDRESS: Final = re.compile(r"(::ffff:)?127\..*|::1?|0\.0\.0\.0|localhost|10\.77\.0\.\d+")
+"""Loopback, and the network of `network_hosts.py`."""
 _WRITING_FLAGS: Final = os.O_WRONLY | os.O_RDWR | os.O_CREAT | os.O_TRUNC
 _REFUSAL: Final = "tests/host_guard.py refuses"
 _granted_links: list[Path] = []
@@ -58,7 +67,8 @@ _granted_links: list[Path] = []
 class HostGuard:
     """Checks the audit events of Python (PEP 578), and raises an `OSError` for those that reach the host."""
 
-    def __init__(self, own_folders: list[str]) -> None:
+    def __init__(self, own_folders: list[str], host_ports: set[int]) -> None:
+        self._host_ports = {*range(1, _FIRST_UNPRIVILEGED_PORT), *host_ports}
         # A namespace of `network_hosts.py` is a file in /run/netns.
         self._own = tuple(f"{folder}/" for folder in (*own_folders, "/run/netns"))
         self._hidden = tuple(f"{path}/" for path in MAIL_HOST_PATHS)
@@ -67,6 +77,9 @@ class HostGuard:
             "os.exec": lambda path, words, variables: self.check_program(path, words, None, variables),
             "os.posix_spawn": lambda path, words, variables: self.check_program(path, words, None, variables),
             "socket.connect": self.check_connection,
+            "socket.bind": lambda _, address: (
+                isinstance(address, str) and address[:1] > "\0" and self.check_entry(address)
+            ),
             "socket.sendto": self.check_connection,
             "open": lambda path, _, flags: self.check_opening(path, flags),
             "tests.open": self.check_opening,
@@ -104,7 +117,8 @@ class HostGuard:
     def check_connection(self, client: socket.socket, address: Any) -> None:
         """Refuse a connection to a service of the host."""
         if isinstance(address, tuple):
-            is_refused = client.type == socket.SOCK_STREAM and 0 < address[1] < _FIRST_UNPRIVILEGED_PORT
+            is_foreign = address[1] in self._host_ports or not _OWN_ADDRESS.fullmatch(os.fsdecode(address[0]))
+            is_refused = is_foreign and client.type == socket.SOCK_STREAM
         else:
             path = os.fsdecode(address)
             is_refused = os.path.exists(path) and not self._is_own(os.path.realpath(path))
@@ -167,18 +181,30 @@ def install_guard() -> None:
     own_folders = [os.path.realpath(folder) for folder in (tempfile.gettempdir(), CHECKOUT)]
     if sys.prefix != sys.base_prefix:
         own_folders.append(os.path.realpath(sys.prefix))
+    for name in list(filter(_HOST_VARIABLE.match, os.environ)):
+        del os.environ[name]
+    os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
+    host_ports = os.environ.setdefault(_PORTS_VARIABLE, " ".join(map(str, list_service_ports()))).split()
     if os.geteuid() == 0 and PROGRAMS_VARIABLE not in os.environ:
         make_host_read_only(writable=own_folders, emptied=SERVICE_PATHS)
     _restrict_search_path()
     host.SYSTEM_PROGRAM_FOLDERS = ()
     _add_missing_events()
-    checks = HostGuard(own_folders).checks
+    checks = HostGuard(own_folders, set(map(int, host_ports))).checks
 
     def check_event(event: str, arguments: tuple[Any, ...]) -> None:
         if event in checks:
             checks[event](*arguments)
 
     sys.addaudithook(check_event)
+
+
+def list_service_ports() -> set[int]:
+    """Return the TCP ports on which programs listen, except those that other runs of the tests may use."""
+    rows = [line.split() for table in Path("/proc/net").glob("tcp*") for line in table.read_text().splitlines()]
+    # The columns are a number, the local address, the remote one, and the state; 0A is LISTEN (proc_net(5)).
+    ports = {int(row[1].partition(":")[2], 16) for row in rows if row[3] == "0A"}
+    return {port for port in ports if port < FIRST_TEST_PORT}
 
 
 def _restrict_search_path() -> None:
@@ -194,8 +220,8 @@ def _restrict_search_path() -> None:
 
 
 def _add_missing_events() -> None:
-    """Let `os.stat` raise an audit event, and `os.open` one that has its `dir_fd`."""
-    real_open, real_stat = os.open, os.stat
+    """Let `os.stat` and `os.access` raise an audit event, and `os.open` one that has its `dir_fd`."""
+    real_open, real_stat, real_access = os.open, os.stat, os.access
 
     def open_file(path: Any, flags: int, mode: int = 0o777, *, dir_fd: int | None = None) -> int:
         if dir_fd is not None:
@@ -206,7 +232,14 @@ def _add_missing_events() -> None:
         sys.audit("tests.stat", path, dir_fd)
         return real_stat(path, dir_fd=dir_fd, follow_symlinks=follow_symlinks)
 
-    os.open, os.stat = open_file, read_status
+    def has_access(path: Any, mode: int, **options: Any) -> bool:
+        try:
+            sys.audit("tests.stat", path, options.get("dir_fd"))
+        except FileNotFoundError:
+            return False
+        return real_access(path, mode, **options)
+
+    os.open, os.stat, os.access = open_file, read_status, has_access
     os.supports_dir_fd.update((open_file, read_status))
     os.supports_follow_symlinks.add(read_status)
 

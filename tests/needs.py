@@ -7,6 +7,7 @@ import glob
 import importlib.util
 import os
 import shutil
+import socket
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 from unittest import SkipTest
@@ -41,6 +42,15 @@ def _is_compiled() -> bool:
     return IS_COMPILED
 
 
+def has_ipv6() -> bool:
+    """Tell whether the loopback interface has an IPv6 address."""
+    try:
+        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+    except OSError:
+        return False
+    return True
+
+
 def _has_dovecot() -> bool:
     services = ("imap-login", "pop3-login", "managesieve-login", "lmtp")
     return all(os.path.exists(f"/usr/lib/dovecot/{name}") for name in services)
@@ -56,11 +66,14 @@ NEEDS: Final = {
     ),
     "compiled module": Need("gcc libc6-dev python3-dev", is_met=_is_compiled),
     "dovecot": Need(
-        "dovecot-imapd dovecot-pop3d dovecot-lmtpd dovecot-managesieved", ("dovecot", "doveadm"), _has_dovecot
+        "dovecot-imapd dovecot-pop3d dovecot-lmtpd dovecot-managesieved",
+        ("dovecot", "doveadm", "setpriv"),
+        _has_dovecot,
     ),
     "getmail": Need("getmail6", ("getmail",)),
     "groff": Need("groff-base", ("groff", "troff", "grotty", "preconv")),
     "ip": Need("iproute2", ("ip",)),
+    "IPv6": Need(is_met=has_ipv6),
     "kubernetes-validate": Need(
         python_packages="kubernetes-validate", is_met=lambda: importlib.util.find_spec("kubernetes_validate")
     ),
@@ -70,7 +83,9 @@ NEEDS: Final = {
     "postfix": Need("postfix", ("postfix", "postconf", "smtp-source")),
     "promtool": Need("prometheus", ("promtool",)),
     "python-ldap": Need(
-        "gcc libc6-dev python3-dev libldap-dev libsasl2-dev", is_met=lambda: importlib.util.find_spec("ldap")
+        "gcc libc6-dev python3-dev libldap-dev libsasl2-dev",
+        is_met=lambda: importlib.util.find_spec("ldap"),
+        python_packages="python-ldap",
     ),
     "root": Need(is_met=lambda: os.geteuid() == 0),
     "sieve-test": Need("dovecot-sieve", ("sieve-test",)),
@@ -114,6 +129,7 @@ def explain_skips(reasons: Iterable[str]) -> str:
     remedies = [
         *([f"`apt-get install {' '.join(debian)}`"] if debian else []),
         *([f"`.venv/bin/pip install {' '.join(python)}`"] if python else []),
+        *(["IPv6 on loopback"] if "IPv6" in names else []),
         *(["a run as root"] if "root" in names else []),
     ]
     return "; ".join([*([f"they need {' and '.join(remedies)}"] if remedies else []), *other_reasons])

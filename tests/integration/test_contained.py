@@ -1,6 +1,7 @@
 """`tests.contained` removes all processes and files of a test run, however the run ends."""
 
 import fcntl
+import io
 import os
 import shlex
 import signal
@@ -12,6 +13,7 @@ from pathlib import Path
 
 from twisted.trial import unittest
 
+from tests import contained
 from tests.contained import DIRECTORY_PREFIX, clean_up_killed_runs, find_processes, make_locked_directory
 from tests.integration.clients.programs import CHECKOUT
 from tests.long import long_test
@@ -21,7 +23,7 @@ CONTAINED = (sys.executable, "-m", "tests.contained")
 
 class ContainedTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
-        directory = tempfile.TemporaryDirectory(prefix="sora-contained-")
+        directory = tempfile.TemporaryDirectory(prefix=f"nested-{DIRECTORY_PREFIX}")
         self.addCleanup(directory.cleanup)
         self.temporary = Path(directory.name)
 
@@ -45,6 +47,14 @@ class ContainedTests(unittest.SynchronousTestCase):
         directory = Path(run.stdout.readline().decode().strip())
         self.addCleanup(run.stdout.close)
         return run, directory
+
+    def test_temporary_folder_that_is_too_long_for_sockets_is_not_used(self) -> None:
+        self.patch(os, "environ", {"TMPDIR": "set"})
+        self.patch(tempfile, "gettempdir", lambda: "/usr")
+        self.patch(sys, "stderr", io.StringIO())
+        for length, folder in ((4, "/usr"), (3, "/tmp")):
+            self.patch(contained, "PARENT_LENGTH_MAX", length)
+            self.assertEqual(contained.choose_parent_folder(), Path(folder))
 
     def test_interrupted_test_run_leaves_no_processes_or_files(self) -> None:
         run, directory = self.start_waiting_run()

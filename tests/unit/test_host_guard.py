@@ -13,7 +13,7 @@ from pathlib import Path
 from twisted.trial import reporter, unittest
 
 from sora.host.setup import host
-from tests import needs
+from tests import host_guard, needs
 from tests.host_guard import CHECKOUT
 from tests.needs import Need, require
 
@@ -51,6 +51,9 @@ EXPECTED_OUTCOMES = {
         "os.utime(host / 'main.cf')",
         "os.chown(host / 'main.cf', -1, -1)",
         "shutil.rmtree(host)",
+        "socket.socket(socket.AF_UNIX).bind(f'{host}/new')",
+        "sys.audit('os.truncate', '/dev/shm/other', 0)",
+        "sys.audit('os.truncate', '/proc/sys/other', 0)",
         "(own / 'a').touch(); (own / 'a').replace(host / 'main.cf')",
         "(own / 'b').symlink_to(host / 'main.cf'); (own / 'b').write_text('')",
         "os.chdir(own); os.open('new', os.O_CREAT, dir_fd=os.open(host, os.O_RDONLY))",
@@ -72,8 +75,13 @@ EXPECTED_OUTCOMES = {
     "ConnectionRefusedError": (
         "socket.socket(socket.AF_UNIX).connect(f'{host}/socket')",
         "sys.audit('socket.connect', socket.socket(), ('127.0.0.1', 25))",
+        "sys.audit('socket.connect', socket.socket(), ('127.0.0.1', 5432))",
+        "sys.audit('socket.connect', socket.socket(), ('192.0.2.1', 25000))",
     ),
+    "KeyError": ("os.environ['SORA_CONFIG']", "os.environ['PGHOST']", "os.environ['https_proxy']"),
     "done": (
+        "assert not os.access(host / 'sora.toml', os.R_OK)",
+        "os.environ['SORA_COMPILED']",
         "shutil.copy(host / 'main.cf', own)",
         "(own / 'c').symlink_to(host / 'main.cf'); (own / 'c').unlink()",
         "run_program('cat', host / 'main.cf')",
@@ -110,9 +118,24 @@ class HostGuardTests(unittest.SynchronousTestCase):
         before = self.read_host()
         expected = {statement: outcome for outcome, several in EXPECTED_OUTCOMES.items() for statement in several}
         variables = os.environ | {"TMPDIR": str(self.own), "PATH": f"{self.host}:{os.environ['PATH']}"}
+        variables |= dict.fromkeys(("SORA_CONFIG", "PGHOST", "https_proxy", "SORA_COMPILED"), "no")
+        variables["SORA_TEST_HOST_PORTS"] = "5432"
         command = [sys.executable, "-c", TRY_STATEMENTS, self.host, *expected]
         self.assertEqual(json.loads(subprocess.check_output(command, env=variables, cwd=CHECKOUT)), expected)
         self.assertEqual(self.read_host(), before)
+
+    def test_listening_port_counts_as_a_service_unless_tests_use_such_ports(self) -> None:
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            port = listener.getsockname()[1]
+            for first_test_port, is_service in ((port, False), (port + 1, True)):
+                self.patch(host_guard, "FIRST_TEST_PORT", first_test_port)
+                self.assertEqual(port in host_guard.list_service_ports(), is_service)
+
+    def test_temporary_folder_within_a_hidden_folder_stays_visible(self) -> None:
+        guard = host_guard.HostGuard(["/run/user/7"], set())
+        for path in ("/run/user", "/run/user/7/file"):
+            guard.check_reading(path)
+        self.assertRaises(FileNotFoundError, guard.check_reading, "/run/user/8")
 
     def test_guard_is_installed_for_this_test(self) -> None:
         error = self.assertRaises(host.HostCommandFailed, host.run_program, "whoami")

@@ -63,7 +63,9 @@ class ApiTests(ServiceTests):
 
     async def admin(self, *arguments: str, code: int = 0) -> "subprocess.CompletedProcess[str]":
         """Call `sora-admin`, which has a reactor of its own."""
-        return await in_thread(partial(warm.run, "sora-admin", "--state", str(self.state), *arguments, expect=code))
+        config = self.state / "sora.toml"
+        config.write_text(self.text())
+        return await in_thread(partial(warm.run, "sora-admin", "--config", str(config), *arguments, expect=code))
 
     async def test_every_curl_example_in_the_admin_api_documentation_works(self) -> None:
         require("curl")

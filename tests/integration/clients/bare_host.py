@@ -59,6 +59,9 @@ if __name__ == "__main__":
     os.environ["PATH"] = HOST_PATH
     os.environ.pop(PROGRAMS_VARIABLE, None)
     prepare_host(Path(sys.argv[1]))
+    if os.path.exists("/etc/sora.toml"):
+        # An overlay shows the files that the guard has hidden.
+        sys.exit("sora is set up on this machine")
     # The first process of the host must reap orphans, or `service` waits for them to end. A child does the work.
     child = os.posix_spawnp(sys.argv[2], sys.argv[2:], os.environ, setsigdef=(signal.SIGPIPE, signal.SIGXFSZ))
     while (ended := os.wait())[0] != child:

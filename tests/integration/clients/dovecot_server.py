@@ -10,6 +10,7 @@ from subprocess import DEVNULL, run
 
 from twisted.trial.unittest import TestCase
 
+from tests.faults.dovecot_process import require_dovecot
 from tests.integration.serving import HOST, TIMEOUT
 from tests.needs import require
 
@@ -77,6 +78,7 @@ def start(
     `more` is put before the configuration, so a passdb in it is asked first.
     """
     require("dovecot", "root")
+    require_dovecot()
     owner = pwd.getpwnam("mail")
     (here / "mail").mkdir(parents=True)
     os.chown(here / "mail", owner.pw_uid, owner.pw_gid)

@@ -15,13 +15,13 @@ from pathlib import Path
 from typing import Any
 
 from tests.contained import DIRECTORY_PREFIX
-from tests.host_guard import PROGRAMS_VARIABLE
+from tests.host_guard import FIRST_TEST_PORT, PROGRAMS_VARIABLE
 
 BIN = Path(sys.executable).parent
 CHECKOUT = Path(__file__).parents[3]
 TIMEOUT = 60.0
 START_TIMEOUT = 60.0
-PORTS = range(20_000, 32_000)
+PORTS = range(FIRST_TEST_PORT, 32_000)
 _SHUFFLED_PORTS = itertools.cycle(secrets.SystemRandom().sample(PORTS, len(PORTS)))
 """No port is handed out twice in a test, even if nothing listens on the earlier ones yet."""
 _PAUSE = 0.02
@@ -37,7 +37,7 @@ def environment(home: Path | None = None) -> dict[str, str]:
     kept = {
         name: value
         for name, value in os.environ.items()
-        if not name.startswith(("LC_", "LANG", "PG", "PYTHON", "XDG_"))
+        if not name.startswith(("LC_", "LANG", "PG", "PYTHON", "SSL_CERT_FILE", "XDG_"))
     }
     kept["LC_ALL"] = "C.UTF-8"
     if PROGRAMS_VARIABLE not in kept:

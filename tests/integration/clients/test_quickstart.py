@@ -54,7 +54,7 @@ class BareHostTestCase(unittest.SynchronousTestCase):
             make_isolated_command(probe, "true"), capture_output=True, text=True, check=False, env=environment()
         )
         if tried.returncode != 0:
-            raise unittest.SkipTest(f"no isolated host can be made here: {tried.stderr[-200:]}")
+            raise unittest.SkipTest(f"no isolated host can be made here: {' '.join(tried.stderr.split())[-200:]}")
 
 
 class QuickstartTests(BareHostTestCase):

@@ -25,6 +25,7 @@ from sora.storage.postgres.connection.settings import DatabaseSettings
 from tests.integration.clients.programs import free_ports
 from tests.integration.database import Server
 from tests.integration.postgres.tls_front import listen
+from tests.needs import require
 
 PASSWORD = 'it\'s a\\ 100% "strange" pass=wörd; ключ $1'
 RULES = """
@@ -158,6 +159,7 @@ class LoginTests(unittest.TestCase):
         self.assertIn("certificate required", await self.read_connect_error(settings))
 
     async def test_database_host_may_be_an_ipv4_address_an_ipv6_address_or_a_socket_directory(self) -> None:
+        require("IPv6")
         for host in ("127.0.0.1", "::1", str(self.server.directory)):
             examined = await examine_server(self.settings(hosts=(host,), sslmode="prefer"), reactor, unsafe=True)
             self.assertGreater(examined.free_connections, 0)

@@ -20,6 +20,7 @@ from sora.observe import metrics
 from sora.observe.meters import read_value
 from tests.integration.clients.programs import free_ports
 from tests.long import long_test
+from tests.needs import require
 
 KEY, OTHER = bytes(range(32)), bytes(32)
 
@@ -86,6 +87,7 @@ class ClusterTests(unittest.TestCase):
 
     @long_test
     async def test_cluster_nodes_can_join_over_ipv6_and_with_a_wildcard_bind_address(self) -> None:
+        require("IPv6")
         self.start("node-1", host="::1")
         self.start("node-2", host="::")
         await self.until(self.know_each_other)

@@ -26,6 +26,7 @@ from sora.servers.lmtp import IDLE_TIMEOUT, PRIVATE_NETWORKS, LmtpFactory, LmtpS
 from sora.storage.interfaces.model import FetchWant, NewMailbox
 from tests.blocking_store import BlockingStore
 from tests.memory_objects import MemoryObjects
+from tests.needs import has_ipv6
 from tests.unit.mail.delivery.deliver_case import examine
 
 reactor: Any = _reactor
@@ -93,7 +94,7 @@ class LmtpTests(TestCase):
     async def _both_families(self) -> None:
         port = self.port(self.listen(":0"))
         message = b"Subject: dots\r\n\r\n.\r\n..two\r\n" + b"x" * 5000 + b"\r\n" * 3
-        for number, host in enumerate(["127.0.0.1", "::1"] if _has_ipv6() else ["127.0.0.1"]):
+        for number, host in enumerate(["127.0.0.1", "::1"] if has_ipv6() else ["127.0.0.1"]):
             refused = await deferToThread(self._send, host, port, message + b"%d\r\n" % number)
             self.assertEqual(list(refused), ["bob@example.org"])
             self.assertEqual(refused["bob@example.org"][0], 550)
@@ -185,12 +186,3 @@ class LmtpTests(TestCase):
         self.assertEqual(self.factory.connections, set())
         self.assertEqual(await deferToThread(self.client.recv, 100), b"421 4.3.2 shutting down\r\n")
         self.client.close()
-
-
-def _has_ipv6() -> bool:
-    try:
-        with socket.socket(socket.AF_INET6) as probe:
-            probe.bind(("::1", 0))
-    except OSError:
-        return False
-    return True
