@@ -16,7 +16,7 @@ TERMINAL_PROGRESS_SECONDS: Final = 0.2
 NAMED_TESTS_MAX: Final = 5
 """The number of tests that are named below their common failure."""
 _ERASE_LINE: Final = "\r\x1b[K"
-_VARYING_TEXT: Final = re.compile(r"/\S+|0x[0-9a-f]+|\d+")
+_VARYING_TEXT: Final = re.compile(r"/\S+/\S+|0x[0-9a-f]+|\d{4,}")
 
 
 def read_message(failure: Failure) -> str:
@@ -25,7 +25,9 @@ def read_message(failure: Failure) -> str:
 
 
 def identify_cause(failure: Failure) -> tuple[Any, ...]:
-    """Return what failures of one cause share: the class, our last line, and the text without paths and numbers."""
+    """Return what failures of one cause share: the class, our last line, and the text without paths and ports."""
+    if issubclass(failure.type, ImportError):
+        return failure.type, read_message(failure)
     lines = [frame[1:3] for frame in failure.frames if "/lib/python" not in frame[1]]
     return failure.type, *lines[-1:], _VARYING_TEXT.sub("", read_message(failure))
 
@@ -37,6 +39,7 @@ class ProgressReporter(reporter.Reporter):
         super().__init__(stream)
         self.durations: Counter[str] = Counter()
         """Seconds by the name of the test."""
+        self.is_interrupted = False
         self._total = total
         self._may_skip = may_skip
         self._slowest_count = slowest_count
@@ -80,13 +83,21 @@ class ProgressReporter(reporter.Reporter):
         if self.skips:
             advice = explain_skips(str(reason) for _, reason in self.skips)
             self._print_line(f"Skipped {len(self.skips)} of the tests: {advice}")
+        if self.is_interrupted:
+            self._print_line(f"Interrupted after {self.testsRun} of {self._total} tests")
+            return
+        if self.testsRun < self._total:
+            self._print_line(f"{self._total - self.testsRun} of the tests did not run, because their process had ended")
         self._print_line(f"Ran {self.testsRun} tests in {time.monotonic() - self._started_at:.1f}s")
         self._print_line(("PASSED" if self.wasSuccessful() else "FAILED") + self._getSummary())
 
     def _record_failure(self, test: Any, failure: Failure) -> None:
+        if self.is_interrupted:
+            return
         _, names = self._causes.setdefault(identify_cause(failure), (failure, []))
         if not names:
-            self._print_line(f"failed: {test.id()}: {' '.join(read_message(failure).split())[:200]}")
+            message = " ".join(read_message(failure).split())[:200]
+            self._print_line(f"failed: {test.id()}: {failure.type.__name__}: {message}")
         if test.id() not in names:
             names.append(test.id())
 

@@ -17,6 +17,8 @@ from typing import Any, Final
 
 from hypothesis import strategies
 from twisted.internet import process, reactor
+from twisted.internet.error import ProcessDone, ProcessTerminated
+from twisted.python.failure import Failure
 from twisted.python.reflect import namedObject, qual
 from twisted.trial._asyncrunner import _iterateTests
 from twisted.trial._dist import worker as trial_worker
@@ -36,7 +38,7 @@ QUICK_PACKAGES: Final = (
     *(f"tests.unit.{name}" for name in ("auth", "mail", "jobs", "storage")),
     "tests.contract.test_postgres_store",
 )
-"""Packages that end within a minute on two processors."""
+"""Packages whose tests start no server except PostgreSQL."""
 EXTRA_WORKERS: Final = 1
 """Workers beyond the number of processors, because tests also wait for servers and disks."""
 LONG_EXTRA_WORKERS: Final = 3
@@ -83,8 +85,17 @@ class ModuleRunner(DistTrialRunner):
             # Trial gives the same iterator to all workers.
             modules = self.__dict__["modules"] = deque(group_tests(list(testCases)))
         while modules:
-            _, tests = modules.popleft()
-            await super()._driveWorker(result, tests, worker)
+            name, tests = modules.popleft()
+            for number, test in enumerate(tests, 1):
+                if isinstance(test, ErrorHolder):
+                    test.run(result)
+                    continue
+                try:
+                    await worker.run(test, result)
+                except (ProcessDone, ProcessTerminated) as error:
+                    result.original.addError(test, Failure(RuntimeError(f"the test's process has ended: {error}")))
+                    modules.appendleft((name, tests[number:]))
+                    return
 
     def writeResults(self, result: Any) -> None:  # noqa: N802
         """Write the summary, and end the workers that remain."""
@@ -111,6 +122,22 @@ def group_tests(tests: list[Any]) -> list[tuple[str, list[Any]]]:
     return sorted(groups.items(), key=lambda group: _make_sort_key(group[0]))
 
 
+def _end_at_signals(reporter: ProgressReporter) -> None:
+    """Let Ctrl-C print the results so far, and end the run. Trial would count all remaining tests as errors."""
+
+    def end_run(number: int) -> None:
+        reporter.done()
+        _kill_workers()
+        os._exit(128 + number)
+
+    def interrupt(number: int, _: object) -> None:
+        reporter.is_interrupted = True
+        reactor.callFromThread(end_run, number)
+
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, interrupt)
+
+
 def _kill_workers() -> None:
     for pid in list(process.reapProcessHandlers):
         os.kill(pid, signal.SIGKILL)
@@ -135,6 +162,7 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--slowest", type=int, default=0, metavar="N", help="print the times of the N slowest tests")
     parser.add_argument("names", nargs="*", help="packages, modules, classes or tests (all)")
     options = parser.parse_args(arguments)
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
     install_guard()
     names = [*options.names, *find_related_tests(options.files), *(QUICK_PACKAGES if options.quick else ())]
     if not names:
@@ -163,6 +191,7 @@ def main(arguments: list[str]) -> int:
         stream=sys.stdout,
         workingDirectory=options.temp_directory,
     )
+    reactor.callWhenRunning(_end_at_signals, reporter)
     # Hypothesis stores its table of Unicode now, while the workers start. Otherwise several of them would compute it.
     reactor.callLater(1, strategies.text().validate)
     return 0 if runner.run(TestSuite(tests)).wasSuccessful() else 1

@@ -1,13 +1,19 @@
 """The output of a run of the tests."""
 
 import io
+import os
+import subprocess
+import sys
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 from twisted.trial import unittest
 
 from tests import needs, report
+from tests.integration.clients.programs import run
+from tests.long import long_test
 from tests.needs import Need, require
 
 
@@ -42,12 +48,19 @@ class ReportTests(unittest.SynchronousTestCase):
         self.assertNotIn("\r", output)
 
     def test_failures_of_one_cause_are_printed_once(self) -> None:
-        same = [partial(raise_error, OSError(f"port {port} does not answer")) for port in range(8)]
+        same = [partial(raise_error, OSError(f"port {port} does not answer")) for port in range(2000, 2008)]
         output = report_results(*same, partial(raise_error, OSError("the disk is full")))
         self.assertEqual((output.count("Traceback"), output.count("failed: ")), (2, 2))
         self.assertIn("Sample.test_4\nand 3 more with the same failure", output)
         self.assertIn("OSError: the disk is full", output)
         self.assertEqual(output.splitlines()[-1], "FAILED (errors=9)")
+
+    def test_failures_with_other_values_or_from_other_lines_are_printed_separately(self) -> None:
+        def compare(status: int) -> None:
+            self.assertEqual(status, 200)
+
+        output = report_results(partial(compare, 500), partial(compare, 403), lambda: self.assertEqual(500, 200))
+        self.assertEqual(output.count("Traceback"), 3)
 
     def test_one_line_says_how_to_get_the_skipped_tests(self) -> None:
         names = (("browser", "root", "shell"), ("browser",), ("library",), ("shell",))
@@ -64,3 +77,35 @@ class ReportTests(unittest.SynchronousTestCase):
         output = report_results(partial(require, "browser"), may_skip=False)
         self.assertIn("no test may be skipped in this run: needs browser", output)
         self.assertEqual(output.splitlines()[-1], "FAILED (failures=1)")
+
+    @long_test
+    def test_exit_status_of_a_run_with_a_skipped_test_depends_on_the_option(self) -> None:
+        command = ("env", "SORA_COMPILED=no", sys.executable, "-m", "tests.run", "tests.unit.core.test_compiled")
+        for options, status, text in (((), 0, "they need"), (("--no-skips",), 1, "no test may be skipped")):
+            folder = f"--temp-directory={os.path.abspath(self.mktemp())}"
+            self.assertIn(text, run(*command, folder, *options, expect=status, timeout=300).stdout)
+
+
+@long_test
+class DisturbedRunTests(unittest.SynchronousTestCase):
+    def run_modules(self, *statements: str) -> "subprocess.CompletedProcess[str]":
+        """Run one module for each statement, with the statement as its first test and a second test that passes."""
+        folder = Path(self.mktemp()).absolute()
+        folder.mkdir()
+        names = [f"test_{number}" for number in range(len(statements))]
+        for name, statement in zip(names, statements, strict=True):
+            methods = f"    def test_a(self): {statement}\n    def test_b(self): pass\n"
+            (folder / f"{name}.py").write_text(f"import os, signal, unittest\nclass T(unittest.TestCase):\n{methods}")
+        options = ("--jobs=2", f"--temp-directory={folder}/trial")
+        return run("env", f"PYTHONPATH={folder}", sys.executable, "-m", "tests.run", *options, *names, expect=None)
+
+    def test_crashed_worker_fails_only_its_own_test(self) -> None:
+        done = self.run_modules("os._exit(0)", *["pass"] * 5)
+        self.assertIn("test_0.T.test_a: RuntimeError: the test's process has ended", done.stdout)
+        self.assertIn("FAILED (errors=1, ", done.stdout)
+        self.assertEqual(done.returncode, 1)
+
+    def test_interrupted_run_says_so_and_blames_no_test(self) -> None:
+        done = self.run_modules("os.kill(os.getppid(), signal.SIGINT); signal.pause()")
+        self.assertEqual((done.returncode, done.stdout.splitlines()[-1]), (130, "Interrupted after 0 of 2 tests"))
+        self.assertNotIn("Traceback", done.stdout + done.stderr)
