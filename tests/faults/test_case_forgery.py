@@ -13,11 +13,14 @@ postconf -e 'maillog_file = /var/log/mail.log' 'smtpd_authorized_xclient_hosts =
 mkdir -p /etc/rspamd/override.d /run/rspamd
 echo 'disable_hyperscan = true; dns { nameserver = ["127.0.0.1"]; timeout = 0.05s; retransmits = 1; }' \
     > /etc/rspamd/override.d/options.inc
+# Rspamd compiles its list of public suffixes at the start, which takes minutes on a busy machine.
+printf 'com\nnet\norg\n' > /etc/rspamd/suffixes
+echo 'url_tld = "/etc/rspamd/suffixes";' >> /etc/rspamd/override.d/options.inc
 for name in fuzzy_check rbl surbl asn greylist; do echo 'enabled = false;' > /etc/rspamd/override.d/$name.conf; done
 echo 'reject = 100;' > /etc/rspamd/override.d/actions.conf
 admin() { "$BIN/sora-admin" "$@"; }
 quickstart() { admin quickstart "$@" --hostname mail.example.org --acme-directory-url https://127.0.0.1:9/ --yes; }
-quickstart example.org --email ann > /dev/null 2>&1 && exit 9 || [ $? = 75 ]
+quickstart example.org --email ann >&2 && exit 9 || [ $? = 75 ]
 printf '[submission]\nrate_limit = 7\n' >> /etc/sora.toml
 "$BIN/twistd" -n --pidfile= sora --config /etc/sora.toml > /var/log/sora.log 2>&1 &
 trap 'tail -n 30 /var/log/sora.log /var/log/mail.log >&2' EXIT

@@ -192,6 +192,7 @@ class ClockTests(unittest.TestCase):
 
     async def run_with_clock_jumps(self, layout: Layout) -> None:
         """Set the clock forward and back under load."""
+        require("cc")
         run = KillRun(reactor, seed=15, layout=layout, workers=2, fakes_clock=True)
         self.addCleanup(lambda: aio.start(run.stop()))
         await run.start()
