@@ -12,6 +12,8 @@ RUNNER := $(SEEDED) PYTHONWARNINGS=error::DeprecationWarning:sora $(BIN)/python 
 TESTS  := $(CONTAINED) $(RUNNER)
 CHOSEN := $(addprefix --for=,$(FOR)) $(ARGS) $(ONLY)
 
+# Several targets install into the same environment.
+.NOTPARALLEL:
 .PHONY: help venv build run test test-integration test-openapi check format docs wheel sdist image clean
 
 help:  ## list the targets, and the times of the longer ones on two cores
@@ -25,11 +27,11 @@ endif
 .PHONY: reinstall
 reinstall:
 
-$(VENV)/.ready: setup.cfg pyproject.toml $(REINSTALL)
+$(VENV)/.ready: setup.cfg pyproject.toml requirements/tests.txt $(REINSTALL)
 	@sh scripts/install.sh '$(VENV)' '$(PYTHON)' embedded,dev --constraint requirements/tests.txt
 	@touch $(VENV)/.ready-to-run $(VENV)/.ready-to-test $@
 
-$(VENV)/.ready-to-test: setup.cfg pyproject.toml $(REINSTALL)
+$(VENV)/.ready-to-test: setup.cfg pyproject.toml requirements/tests.txt $(REINSTALL)
 	@sh scripts/install.sh '$(VENV)' '$(PYTHON)' embedded,test --constraint requirements/tests.txt
 	@touch $(VENV)/.ready-to-run $@
 

@@ -34,6 +34,7 @@ class StepRunner:
 
     def __init__(self) -> None:
         self.failed_steps: list[str] = []
+        self.remarks: list[str] = []
         self._counts: Counter[str] = Counter()
 
     def run_step(self, title: str, command: Sequence[str]) -> None:
@@ -55,7 +56,8 @@ class StepRunner:
             self.failed_steps.append(title)
 
     def print_summary(self) -> None:
-        """Print the failed steps, and the sum of trial's closing lines."""
+        """Print the remarks, the failed steps, and the sum of trial's closing lines."""
+        print(*self.remarks, sep="\n")
         for title in self.failed_steps:
             print(f"This step failed: {title}")
         counts = self._counts
@@ -73,13 +75,13 @@ def install_host_programs() -> None:
 
 
 def make_minimal_debian(root: Path) -> CleanDebian:
-    """Return a Debian with an ordinary user and a clone. Raises `ProgramFailed` or `OSError` if none can be made."""
+    """Return a Debian with a clone. Raises `ProgramFailed` or `OSError` if none can be made."""
     if os.geteuid() != 0:
         raise PermissionError("that needs root")
     if not (CHECKOUT / ".git").exists():
         raise FileNotFoundError("that needs a git repository to clone")
     debian = CleanDebian(root, RELEASE, is_bootable=False)
-    debian.run_with_network(f"useradd --create-home {USER}")
+    debian.check_nspawn()
     clone = root / CLONE.lstrip("/")
     subprocess.run(["git", "clone", "--quiet", "--no-hardlinks", CHECKOUT, clone], check=True)
     if changes := subprocess.check_output(["git", "diff-index", "--binary", "HEAD"]):
@@ -95,7 +97,8 @@ def run_on_debian(steps: StepRunner, debian: CleanDebian) -> None:
         if (logs := debian.root / CLONE.lstrip("/") / FAILED_LOGS).is_dir():
             shutil.copytree(logs, FAILED_LOGS, dirs_exist_ok=True)
 
-    run_script(f"install {README_PACKAGES}", f"{INSTALL} {README_PACKAGES} >/dev/null; chown -R {USER}: ..")
+    run_script(f"install {README_PACKAGES}", f"{INSTALL} {README_PACKAGES} >/dev/null")
+    run_script("add an ordinary user", f"useradd {USER}; chown -R {USER}: ~{USER}")
     run_script("make run, as an ordinary user", FIRST_MAIL, USER)
     run_script("make test, as an ordinary user", "make test", USER)
     if steps.failed_steps:
@@ -109,6 +112,7 @@ def run_on_debian(steps: StepRunner, debian: CleanDebian) -> None:
 
 def run_directly(steps: StepRunner) -> None:
     """Run the README's commands and the long tests with the programs that this machine has."""
+    steps.remarks.append("No minimal Debian could be made, so this run has not tested the README's requirements.")
     steps.run_step("make run", [*FIRST_MAIL.split(), "--beside-others"])
     for target in ("test", "test-long"):
         steps.run_step(f"make {target}", ["make", target])

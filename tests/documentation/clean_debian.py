@@ -54,6 +54,10 @@ class CleanDebian:
         machine = f"--machine={_MACHINE}"
         return ["systemd-nspawn", "--quiet", f"--directory={self.root}", machine, "--register=no", "--keep-unit"]
 
+    def check_nspawn(self) -> None:
+        """Raise `ProgramFailed` if this machine cannot run containers at all."""
+        _run(*self._nspawn, "--console=pipe", "true")
+
     def make_command(self, script: str, user: str = "root") -> list[str]:
         """Return the command that runs a script with the network, while the system is not booted."""
         # As on a real machine, /tmp is on the disk, /dev/shm has half of the memory, and no system call is filtered.

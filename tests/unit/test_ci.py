@@ -30,9 +30,9 @@ class ContinuousIntegrationTests(unittest.SynchronousTestCase):
 
     def test_readme_commands_run_as_an_ordinary_user_before_optional_programs_are_installed(self) -> None:
         scripts = self.list_scripts("no script")
-        self.assertEqual(scripts[1:3], [(ci.USER, ci.FIRST_MAIL), (ci.USER, "make test")])
-        self.assertEqual([number for number, (_, script) in enumerate(scripts) if " postfix " in script], [3])
-        self.assertEqual(scripts[4:], [("root", f"make {name} ARGS=--no-skips") for name in ("test", "test-long")])
+        self.assertEqual(scripts[2:4], [(ci.USER, ci.FIRST_MAIL), (ci.USER, "make test")])
+        self.assertEqual([number for number, (_, script) in enumerate(scripts) if " postfix " in script], [4])
+        self.assertEqual(scripts[5:], [("root", f"make {name} ARGS=--no-skips") for name in ("test", "test-long")])
 
     def test_long_tests_do_not_run_after_a_readme_command_has_failed(self) -> None:
         self.assertEqual(self.list_scripts(ci.FIRST_MAIL)[-1], (ci.USER, "make test"))
@@ -52,4 +52,6 @@ class ContinuousIntegrationTests(unittest.SynchronousTestCase):
         self.patch(ci.StepRunner, "run_step", lambda steps, title, _: steps.failed_steps.append(title))
         self.assertEqual(ci.main(), 1)
         self.assertIn("No minimal Debian can be made here: that needs root", self.output.getvalue())
-        self.assertRegex(self.output.getvalue(), "make run\n.*make test\n.*make test-long\n.*make check\n")
+        self.assertRegex(
+            self.output.getvalue(), "not tested.*\n.*make run\n.*make test\n.*make test-long\n.*make check\n"
+        )
