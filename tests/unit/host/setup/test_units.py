@@ -22,6 +22,7 @@ class BackupUnitTests(CliTestCase):
         self.patch(configuration, "BACKUP_KEY", self.folder / "backup-key")
         self.patch(sender_rewriting, "is_secret_hidden", lambda: False)
         self.patch(host, "has_program", lambda _: True)
+        self.patch(host, "can_install", lambda _: True)
         self.patch(host, "is_port_used", lambda *_: False)
         postfix = SimpleNamespace(
             sockets=SOCKETS,
