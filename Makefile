@@ -67,13 +67,13 @@ compiled: $(VENV)/.ready-to-test src/sora/VERSION
 	@sh scripts/build-optional.sh '$(VENV)'
 	@$(BIN)/python -m compileall -q -j0 src twisted tests
 
-test: compiled  ## [6.5 min] run all tests but the long ones (FOR='src/sora/aio.py ...': those of these files; ONLY='tests.unit.mime ...')
+test: compiled  ## [5 min] run all tests but the long ones (FOR='src/sora/aio.py ...': those of these files; ONLY='tests.unit.mime ...')
 	@exec $(TESTS) $(CHOSEN)
 
 test-quick: compiled  ## [50 s] run the tests of the protocols, the formats, the use cases, the jobs and the store
 	@exec $(TESTS) --quick
 
-test-long: compiled  ## [15 min] run the long tests (FOR=, ONLY=)
+test-long: compiled  ## [30 min] run the long tests (FOR=, ONLY=)
 	@exec $(TESTS) --long $(CHOSEN)
 
 test-pauses: compiled  ## [8 min] run `make test` while its processes are paused at random (SEED=1, FOR=, ONLY=)

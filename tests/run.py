@@ -18,12 +18,13 @@ from typing import Any, Final
 from hypothesis import strategies
 from twisted.internet import process, reactor
 from twisted.internet.error import ProcessDone, ProcessTerminated
+from twisted.logger import Logger
 from twisted.python.failure import Failure
 from twisted.python.reflect import namedObject, qual
 from twisted.trial._asyncrunner import _iterateTests
 from twisted.trial._dist import worker as trial_worker
 from twisted.trial._dist.distreporter import DistReporter
-from twisted.trial._dist.disttrial import DistTrialRunner
+from twisted.trial._dist.disttrial import DistTrialRunner, StartedWorkerPool
 from twisted.trial.runner import ErrorHolder, TestLoader, TestSuite
 
 from tests.host_guard import install_guard
@@ -152,6 +153,8 @@ def _make_sort_key(module: str) -> tuple[int, str]:
 def main(arguments: list[str]) -> int:
     """Run tests and return 0 if all passed."""
     trial_worker.namedObject = find_error_class
+    # Trial would print a traceback below the summary for each worker that has crashed or was killed.
+    StartedWorkerPool._logger = Logger(observer=lambda _: None)
     parser = argparse.ArgumentParser(prog="python -m tests.run", description="Run tests on all processors.")
     parser.add_argument("--temp-directory", required=True, help="the folder for trial's files")
     parser.add_argument("--jobs", type=int, help="the number of workers")
