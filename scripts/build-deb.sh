@@ -19,7 +19,10 @@ is_version_known() {
     [ -n "$SETUPTOOLS_SCM_PRETEND_VERSION_FOR_SORA" ]
 }
 
-rm -rf build/deb dist/sora_*.deb
+# A rollback needs the former package, and `apt-get install ./dist/sora_*.deb` must find only the new one.
+mkdir -p dist/former
+find dist -maxdepth 1 -name 'sora_*.deb' -exec mv -t dist/former {} +
+rm -rf build/deb
 mkdir -p build/deb/sora
 tar -xzf dist/sora-*.tar.gz -C build/deb/sora --strip-components=1
 print_changelog > build/deb/sora/debian/changelog

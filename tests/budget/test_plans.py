@@ -29,7 +29,7 @@ TRUNCATE accounts, bodies CASCADE;
 INSERT INTO accounts (id) SELECT n FROM generate_series(1001, 1000 + {accounts}) AS n;
 INSERT INTO addresses SELECT 'u' || id || '@example.org', id, true FROM accounts;
 INSERT INTO addresses SELECT 'a' || n || id || '@example.org', id, false FROM accounts, generate_series(1, 4) AS n;
-INSERT INTO credentials (account_id, hash) SELECT id, 'x' FROM accounts;
+INSERT INTO secrets (account_id, hash) SELECT id, 'x' FROM accounts;
 INSERT INTO mailboxes (id, account_id, name, uid_next, highest_modseq, messages, unseen, recent_from, size)
 SELECT account.id * 10 + n, account.id, name, {per} + 1, {per}, {per}, {per}, {per} + 1, {per} * 2000
   FROM accounts AS account, unnest(ARRAY['INBOX', 'Sent', 'Trash', 'Drafts']) WITH ORDINALITY AS u (name, n);

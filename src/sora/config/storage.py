@@ -302,15 +302,14 @@ class StorageSection:
     packs: bool | None = setting(
         BOOLEAN,
         None,
-        "Store many small bodies in one object. Default: true, unless an earlier version created the database. Set"
-        " it when all nodes are upgraded.",
+        "Store many small bodies in one object. Default: true.",
         example=True,
     )
     text_packs: bool | None = setting(
         BOOLEAN,
         None,
         "Keep headers and search texts in the object store instead of PostgreSQL, and move those of stored mail there."
-        " Default: true, unless an earlier version created the database. Set it when all nodes are upgraded.",
+        " Default: true.",
         example=True,
     )
     text_pack_delay: float = setting(

@@ -2,13 +2,11 @@
 
 from twisted.trial import unittest
 
-from sora.core.account_states import AccountKind
 from sora.core.flags import DELETED
 from sora.core.ids import ModSeq
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.recovery import ALL_EXPUNGED
 from sora.storage.postgres.schema import definitions
-from sora.storage.postgres.schema.migrate import ORGANISATIONS_DELTA, PACKS_DELTA
 from tests.contract.bodies import BodiesContract
 from tests.contract.deleted_mail import DeletedMailContract
 from tests.contract.messages import MessagesContract
@@ -77,14 +75,3 @@ class BulkExpungeTests(PostgresStoreSetup, unittest.TestCase):
             [lost.messages for lost in await self.store.recoveries.count_by_mailbox(self.account)], [MANY - 1]
         )
         self.assertEqual(await self.store.checks.find_contradictions(), [])
-
-    async def test_expunge_writes_no_bulk_tombstone_while_older_releases_may_still_use_the_database(self) -> None:
-        sql = "UPDATE schema_version SET compat_version = {} WHERE version IN (44, 65)"
-        server().execute(self.database_name, sql.format(14))
-        self.addCleanup(server().execute, self.database_name, sql.format("version"))
-        # This keeps them from starting, but does not stop them.
-        await self.store.accounts.set_kind(self.account, AccountKind.TEAM)
-        needed = server().execute(self.database_name, "SELECT max(compat_version) FROM schema_version")
-        self.assertEqual((needed, await self.store.is_delta_required(PACKS_DELTA)), ([(ORGANISATIONS_DELTA,)], False))
-        await self.expunge()
-        self.assertEqual(self.count(), (0, MANY))

@@ -132,21 +132,6 @@ class EpochTests(FlagTests):
         self.fail_over()
         self.assertEqual((await self.read_inbox()).uid_next, before.uid_next + 1_000_000)
 
-    async def test_failover_stores_the_raised_uidnext_in_the_mailbox_row_for_older_sora_versions(self) -> None:
-        known = (await self.read_inbox()).highest_modseq
-        self.fail_over(2)
-        present = await self.read_inbox()
-        self.sql("SELECT modseqs_secured()")
-        self.assertEqual(self.sql(STORED_NUMBERS, (self.inbox,)), [(present.uid_next, present.highest_modseq)])
-        self.assertEqual(
-            self.sql("SELECT lost_from, lost_to FROM mailboxes WHERE id = %s", (self.inbox,)),
-            [(known, present.highest_modseq)],
-        )
-        versions = self.sql(ROW_VERSIONS)
-        self.sql("SELECT modseqs_secured()")
-        self.assertEqual(self.sql(ROW_VERSIONS), versions)
-        self.assertTrue(await self.can_continue_from(known + 1_000_000))
-
     def test_sql_code_never_assigns_uids_or_modseqs_without_checking_the_epoch(self) -> None:
         texts = {function.name: function.sql for function in load_functions()}
         texts |= {path.name: path.read_text() for path in Path(sora.storage.postgres.__file__).parent.rglob("*.py")}

@@ -1,6 +1,7 @@
 """Migrations: once, by one node at a time, and never by a program that is too old."""
 
 from pathlib import Path
+from typing import Any
 from unittest import mock
 
 import psycopg2
@@ -11,6 +12,7 @@ from twisted.trial import unittest
 from sora.aio import gather, sleep
 from sora.core.errors import Busy, ConfigurationInvalid, DatabaseUnavailable
 from sora.storage.postgres.connection.settings import DatabaseSettings
+from sora.storage.postgres.feed import database_feed
 from sora.storage.postgres.schema import definitions, migrate
 from sora.storage.postgres.schema.definitions import SqlFunction
 from sora.storage.postgres.schema.migrate import SchemaDelta
@@ -43,22 +45,6 @@ RESET session_replication_role;
 DELETED_MAILBOX = """
 INSERT INTO former_mailboxes (id, account_id, name, uid_validity, who_address, protocol, session)
 VALUES (1, 1, 'Work', 1, '', 'imap', '')
-"""
-
-# The password queries of program versions up to delta 19.
-OLDER_ADD = "INSERT INTO credentials (account_id, hash) SELECT 1, %s"
-OLDER_READ = """
-SELECT array_agg(id ORDER BY id) IS NOT NULL, array_agg(hash ORDER BY id) FROM credentials WHERE account_id = 1
-"""
-OLDER_SET = """
-WITH gone AS (DELETE FROM credentials WHERE account_id = 1)
-INSERT INTO credentials (account_id, hash) SELECT id, %s FROM accounts WHERE id = 1 RETURNING id
-"""
-OLDER_REPLACE = "UPDATE credentials SET hash = %s WHERE id = %s AND hash = %s"
-NEWER_ADD = """
-INSERT INTO secrets (account_id, hash, kind, protocols, networks, expires_at)
-VALUES (1, 'new', 'app', '{}', '{}', NULL), (1, 'new', 'main', '{imap}', '{}', NULL),
-       (1, 'new', 'main', '{}', '{::/0}', NULL), (1, 'new', 'main', '{}', '{}', now() + interval '1 day')
 """
 
 
@@ -116,8 +102,7 @@ class MigrateTests(unittest.TestCase):
     async def test_schema_migration_succeeds_on_a_read_only_database_that_is_up_to_date(self) -> None:
         await migrate.migrate_database(self.settings, reactor)
         self.sql(f"ALTER DATABASE {self.settings.name} SET default_transaction_read_only = on")
-        for packs in (False, True):
-            self.assertEqual(await migrate.migrate_database(self.settings, reactor, packs=packs), [])
+        self.assertEqual(await migrate.migrate_database(self.settings, reactor), [])
 
     async def test_every_database_table_has_an_sql_comment(self) -> None:
         await migrate.migrate_database(self.settings, reactor)
@@ -156,21 +141,41 @@ class MigrateTests(unittest.TestCase):
             await migrate.migrate_database(self.settings, reactor, wait_max=0.05)
 
     async def test_old_release_refuses_a_newer_database_schema(self) -> None:
-        await self.run_with([*STEPS, SchemaDelta(3, 3, "SELECT 1")])
+        await self.run_with([*STEPS, SchemaDelta(3, 1, "SELECT 1")])
         with self.assertRaises(ConfigurationInvalid) as caught:
             await self.run_with(STEPS)
         self.assertEqual(len(caught.exception.complaints), 1)
-        self.assertIn("needs a sora that knows 3", str(caught.exception))
+        self.assertIn(migrate.WAY_BACK, str(caught.exception))
+
+    def connect_server(self, comment: str) -> Any:
+        """Return the cursor of a connection that looks like the change feed of a server."""
+        feed = server().connect(self.settings.name)
+        self.addCleanup(feed.close)
+        cursor = feed.cursor()
+        cursor.execute("SET application_name = 'sora'")
+        cursor.execute(f"LISTEN {comment} sora")
+        return cursor
+
+    async def test_no_delta_is_applied_beside_a_server_that_one_of_them_would_break(self) -> None:
+        await self.run_with(STEPS[:1])
+        self.connect_server("/* schema 1 */")
+        with self.assertRaisesRegex(ConfigurationInvalid, "stop all its nodes"):
+            await self.run_with([*STEPS, SchemaDelta(3, 2, "SELECT 1")])
+        self.assertEqual(self.sql("SELECT version FROM schema_version"), [(1,)])
+
+    async def test_previous_release_is_shut_out_when_its_last_server_has_stopped(self) -> None:
+        feed = self.connect_server("/* knows teams */")
+        await migrate.migrate_database(self.settings, reactor)
+        self.assertEqual(self.sql(migrate.READ_FORMAT_DELTA), [(103,)])
+        feed.execute(database_feed._LISTEN)
+        await migrate.migrate_database(self.settings, reactor)
+        self.assertEqual(self.sql(migrate.READ_FORMAT_DELTA), [(ALL[-1],)])
 
     async def test_database_with_a_part_of_a_dump_is_refused(self) -> None:
         await self.run_with(STEPS)
         self.sql("ALTER TABLE schema_version DROP CONSTRAINT schema_version_pkey")
         with self.assertRaisesRegex(ConfigurationInvalid, "only a part of a dump"):
             await self.run_with(STEPS)
-
-    async def test_older_release_accepts_a_newer_database_schema_that_is_compatible(self) -> None:
-        await self.run_with([*STEPS, SchemaDelta(3, 1, "SELECT 1")])
-        self.assertEqual(await self.run_with(STEPS), [])
 
     @long_test
     async def test_new_database_starts_its_uidvalidity_sequence_at_the_current_unix_time(self) -> None:
@@ -191,19 +196,6 @@ class MigrateTests(unittest.TestCase):
             [(["$Important"], 8), (["b", "$Important"], 8), (["$Important", "$I"], 7), (None, 7)],
         )
 
-    @long_test
-    async def test_older_sora_version_can_still_read_the_main_password_after_a_schema_migration(self) -> None:
-        await self.run_with(migrate.load_deltas()[:19], *definitions.load_functions())
-        self.sql("INSERT INTO accounts (id) VALUES (1)")
-        self.sql(OLDER_ADD, ("first",))
-        await migrate.migrate_database(self.settings, reactor)
-        self.sql(NEWER_ADD)
-        self.assertEqual(self.sql(OLDER_READ), [(True, ["first"])])
-        [(id,)] = self.sql(OLDER_SET, ("second",))
-        self.sql(OLDER_REPLACE, ("stronger", id, "second"))
-        self.assertEqual(self.sql(OLDER_READ), [(True, ["stronger"])])
-        self.assertEqual(self.sql("SELECT count(*) FROM secrets WHERE hash = 'new'"), [(4,)])
-
     # ------------------------------------------------------------ functions
 
     def bodies(self) -> dict[str, str]:
@@ -220,10 +212,6 @@ class MigrateTests(unittest.TestCase):
             self.sql(migrate._RECORD, {"version": delta.version, "compat": delta.compat_version})
         self.sql("SET check_function_bodies = off; " + RELEASED_FUNCTIONS)
         self.assertEqual(await migrate.migrate_database(self.settings, reactor), ALL[RELEASED:])
-        # Programs of the first release may still call their functions until the compat version excludes them.
-        names = {one.name for one in definitions.parse_functions(RELEASED_FUNCTIONS)}
-        self.assertEqual(names - set(self.bodies()), set())
-        await migrate.migrate_database(self.settings, reactor, packs=True)
         moved = self.bodies()
         other = server().create()
         self.addCleanup(server().drop, other)
@@ -258,15 +246,12 @@ class MigrateTests(unittest.TestCase):
         await self.run_with(STEPS, make_function("1", result="integer"))
         self.assertEqual(self.sql("SELECT told()"), [(1,)])
 
-    async def test_older_release_does_not_overwrite_newer_sql_functions(self) -> None:
-        await self.run_with(STEPS, make_function("new"), make_function("new", name="other"))
-        await self.run_with(STEPS[:1], make_function("old"))
-        self.assertEqual(self.sql("SELECT told(), other()"), [("new", "new")])
-
     async def test_schema_migration_keeps_an_obsolete_sql_function_that_older_releases_may_still_call(self) -> None:
         await self.run_with(STEPS, make_function("one"), make_function("kept", name="other"))
+        feed = self.connect_server("/* schema 2 */")
         await self.run_with([*STEPS, SchemaDelta(3, 2, "SELECT 1")], make_function("kept", name="other"))
         self.assertEqual(sorted(self.bodies()), ["other", "told"])
+        feed.execute("UNLISTEN sora")
         await self.run_with(
             [*STEPS, SchemaDelta(3, 2, "SELECT 1"), SchemaDelta(4, 3, "SELECT 1")], make_function("kept", name="other")
         )
@@ -296,16 +281,6 @@ class DeltaTests(unittest.SynchronousTestCase):
     def test_schema_migration_files_define_no_sql_functions_except_triggers(self) -> None:
         names = {one.name for delta in migrate.load_deltas() for one in definitions.parse_functions(delta.sql)}
         self.assertEqual(names, {"inherit_grants", "names_changed"})
-
-    def test_sql_functions_used_by_older_releases_keep_their_signatures(self) -> None:
-        """Give a function another name, or shut older programs out by a delta's compat version."""
-        if max(delta.compat_version for delta in migrate.load_deltas()) > RELEASED:
-            return
-        first = {one.name: one.declaration for one in definitions.parse_functions(RELEASED_FUNCTIONS)}
-        changed = [
-            one.name for one in definitions.load_functions() if first.get(one.name, one.declaration) != one.declaration
-        ]
-        self.assertEqual(changed, [])
 
 
 class PermanentIdMigrationTests(unittest.TestCase):

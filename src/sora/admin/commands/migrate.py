@@ -1,6 +1,6 @@
 """`sora-admin migrate`: shows and updates the database schema. A server also updates it when it starts."""
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 import click
 
@@ -11,11 +11,6 @@ from sora.storage.interfaces.schema import SchemaStatus
 
 if TYPE_CHECKING:
     from sora.aio import Reactor
-
-
-_ONE_WAY_TEXT: Final = (
-    "the schema cannot be downgraded, because migrations change data; only a backup from before has the old data"
-)
 
 
 @click.group()
@@ -50,8 +45,8 @@ def version(invocation: Invocation, *, as_json: bool) -> None:
     print_text(f"the database has version {schema.version}, this program {schema.newest}")
     if schema.missing:
         print_text(f"missing: {', '.join(map(str, schema.missing))}")
-    if schema.needed > schema.newest:
-        print_text(f"the database needs a program that knows version {schema.needed}")
+    if schema.version > schema.newest:
+        print_text(f"the database needs a program that knows version {schema.version}")
 
 
 @migrate.command()
@@ -76,11 +71,10 @@ def up(invocation: Invocation, *, dry_run: bool, as_json: bool) -> None:
 @click.option("--all", "everything", is_flag=True, hidden=True)
 @pass_invocation
 def down(invocation: Invocation, *, limit: int | None, everything: bool) -> None:
-    """Show which earlier versions can use the database. The schema itself cannot be downgraded."""
-    needed = _read_schema(invocation, apply=False).needed
-    exit_refused(
-        f"{_ONE_WAY_TEXT}. Programs that know version {needed} work with this database as it is: start the earlier one"
-    )
+    """Name the way back from an upgrade. The schema itself cannot be downgraded."""
+    from sora.storage.postgres.schema.migrate import WAY_BACK
+
+    exit_refused(f"the schema cannot be downgraded, because migrations change data; {WAY_BACK}")
 
 
 @migrate.command()

@@ -27,7 +27,6 @@ from sora.storage.postgres.moves.copier import RowCopier, update_member_addresse
 from sora.storage.postgres.moves.leftovers import find_in_cells
 from sora.storage.postgres.moves.marks import DRAIN_TIME, PAUSE_TIME, SourceMarks, TargetMarks
 from sora.storage.postgres.moves.obstacles import MoveContents, find_obstacles, list_domain_accounts, read_contents
-from sora.storage.postgres.schema.migrate import PACKS_DELTA
 
 T = TypeVar("T")
 
@@ -310,8 +309,8 @@ class AccountMover:
 
     async def _copy_and_leave(self) -> float:
         """Copy everything, and let the accounts leave the source. Returns when their last pause began."""
-        target, directory = self._target.store, self._cells.directory
-        has_packs = self._cells.configuration.storage.packs is not False and await target.is_delta_required(PACKS_DELTA)
+        directory = self._cells.directory
+        has_packs = self._cells.configuration.storage.packs is not False
         number = (await directory.find_cell(self._report.target)).number
         with closing(CellObjectCarrier(self._source, self._target, has_packs=has_packs)) as carrier:
             copier = RowCopier(self._source.store.database, self._arriving, carrier, cell=number)

@@ -109,13 +109,7 @@ async def check_and_migrate(
     for remark in examined.remarks:
         log.warn("{remark}", event="remark", remark=remark)
     wait_max = section.migration_timeout if section is not None else WAIT_MAX
-    steps = await migrate_database(
-        settings,
-        reactor,
-        wait_max=wait_max,
-        packs=configuration.storage.packs is True,
-        text_packs=configuration.storage.text_packs is True,
-    )
+    steps = await migrate_database(settings, reactor, wait_max=wait_max)
     if steps:
         log.info("the database schema is now at version {number}", event="schema", number=steps[-1])
     if steps and steps[0] > 1:

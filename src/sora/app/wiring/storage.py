@@ -49,11 +49,7 @@ from sora.storage.postgres.connection.server_checks import (
 )
 from sora.storage.postgres.connection.settings import OTHER_CELL_APPLICATION, DatabaseSettings
 from sora.storage.postgres.feed.forwarded_feed import ForwardedFeed, make_silent_feed
-from sora.storage.postgres.schema.migrate import (
-    PACKS_DELTA,
-    TEXT_PACKS_DELTA,
-    read_schema_status,
-)
+from sora.storage.postgres.schema.migrate import read_schema_status
 from sora.storage.postgres.sql_store import StoragePolicy, TextPolicy
 from sora.storage.postgres.store import PostgresStore
 from sora.storage.summaries import SummaryCodec
@@ -302,7 +298,7 @@ async def open_storage(
             user_directory=users,
             is_serving=True,
             change_page=change_page,
-            has_packs=configuration.storage.packs is not False and await store.is_delta_required(PACKS_DELTA),
+            has_packs=configuration.storage.packs is not False,
             fork_server=fork_server,
         )
         # This opens the object store and the caches, so that a mistake in their settings ends the start.
@@ -391,8 +387,7 @@ async def open_database(
     store.journal.is_rehearsal = (await store.journal.read_record()).is_rehearsal
     if store.journal.is_rehearsal and (complaints := list_rehearsal_complaints(configuration)):
         raise ConfigurationInvalid(complaints)
-    wants_packs = configuration.storage.text_packs is not False
-    store.policy.texts.are_packed = wants_packs and await store.is_delta_required(TEXT_PACKS_DELTA)
+    store.policy.texts.are_packed = configuration.storage.text_packs is not False
     if cell is not None:
         from sora.app.cells.cell_identity import check_pool_objects
         from sora.storage.postgres.cells.own_cell import OwnCell

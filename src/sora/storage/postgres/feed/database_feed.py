@@ -25,6 +25,7 @@ from sora.storage.postgres.connection.change_page import ChangePage
 from sora.storage.postgres.connection.opening import ConnectionOpener
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.feed.listeners import FeedListeners, parse_changes
+from sora.storage.postgres.schema.migrate import find_newest_version
 
 CHANNEL: Final = "sora"
 CURRENT_TIME: Final = 3.0
@@ -34,8 +35,8 @@ _BURST_GAP: Final = 0.01
 _BURST_PAUSE: Final = 0.02
 """Seconds for which notifications are then collected. A wake-up for each would cost more than the change did."""
 _LIFE_SIGN_INTERVAL: Final = 1.0
-_LISTEN: Final = f"LISTEN /* knows teams */ {CHANNEL}"
-"""By the comment, the function `exclude_older_programs` tells this server from those of older versions."""
+_LISTEN: Final = f"LISTEN /* schema {find_newest_version()} */ {CHANNEL}"
+"""By the comment, a migration tells this server from those of older versions."""
 _LIFE_SIGN: Final = f"{_LISTEN}; SELECT send_remaining_notices(); SELECT pg_is_in_recovery()"
 """Repeating LISTEN on the same connection has no effect."""
 _BACKOFF_FIRST: Final = 0.1

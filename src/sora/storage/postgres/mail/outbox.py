@@ -71,8 +71,6 @@ SELECT {_COLUMNS} FROM outbox AS o LEFT JOIN bodies AS b ON b.id = o.body_id
 _ROW: Final = SqlStatement(
     f"SELECT {_COLUMNS} FROM outbox AS o LEFT JOIN bodies AS b ON b.id = o.body_id WHERE o.id = %(id)s"
 )
-_SENDS_MEMBER_COPIES: Final = "set_config('sora.sends_member_copies', 'on', true) = 'on'"
-"""Lets a statement lease copies for members; see the SQL function `keep_member_copy`."""
 _CLAIM: Final = SqlStatement(f"""
 WITH due AS (
     SELECT id FROM outbox
@@ -84,14 +82,14 @@ WITH due AS (
      ORDER BY next_at, id LIMIT %(limit)s FOR UPDATE SKIP LOCKED
 ), o AS (
     UPDATE outbox AS x SET leased_until = now() + make_interval(secs => %(lease)s) FROM due
-     WHERE x.id = due.id AND {_SENDS_MEMBER_COPIES}
+     WHERE x.id = due.id
     RETURNING x.*
 )
 SELECT {_COLUMNS} FROM o LEFT JOIN bodies AS b ON b.id = o.body_id ORDER BY o.next_at, o.id
 """)
-_EXTEND: Final = SqlStatement(f"""
+_EXTEND: Final = SqlStatement("""
 UPDATE outbox SET leased_until = now() + make_interval(secs => %(lease)s)
- WHERE id = ANY (%(ids)s::bigint[]) AND leased_until IS NOT NULL AND failed_at IS NULL AND {_SENDS_MEMBER_COPIES}
+ WHERE id = ANY (%(ids)s::bigint[]) AND leased_until IS NOT NULL AND failed_at IS NULL
 """)
 _RELEASE: Final = SqlStatement("""
 UPDATE outbox SET leased_until = NULL, next_at = greatest(next_at, now() + make_interval(secs => %(seconds)s)),

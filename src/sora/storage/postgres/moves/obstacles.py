@@ -8,7 +8,7 @@ import attrs
 from sora.core.ids import PermanentId
 from sora.storage.postgres.connection.database_client import DatabaseClient
 from sora.storage.postgres.connection.statement import format_integers
-from sora.storage.postgres.schema.migrate import PACKS_DELTA, READ_FORMAT_DELTA, TEXT_PACKS_DELTA
+from sora.storage.postgres.schema.migrate import READ_FORMAT_DELTA
 
 _DOMAIN_ACCOUNTS: Final = """
 SELECT account_id FROM addresses WHERE is_primary AND split_part(address, '@', 2) = %(domain)s
@@ -143,9 +143,8 @@ async def find_obstacles(
     ((version, needed),), ((target_version, target_needed),) = await source.fetch(_SCHEMA), await target.fetch(_SCHEMA)
     if version != target_version:
         return [f"the source has schema {version}, and the target {target_version}: upgrade both cells first"]
-    for delta, setting in ((TEXT_PACKS_DELTA, "text_packs"), (PACKS_DELTA, "packs")):
-        if target_needed < delta <= needed:
-            return [f"older programs may still use the target: start its nodes with storage.{setting} = true first"]
+    if target_needed < needed:
+        return ["older programs may still use the target: upgrade all its nodes first"]
     values = {
         "accounts": format_integers(contents.accounts),
         "addresses": contents.addresses,

@@ -26,7 +26,7 @@ _REMOVED: Final = frozenset(
         *("expunge_messages", "forget_seen", "grants_for", "insert_bodies", "insert_messages", "keywords_changed"),
         *("keywords_spelled", "lock_mailboxes_of", "mailbox_now", "messages_as", "named_as", "parents_of"),
         *("places_of", "quota_admits_mailboxes", "quota_room", "quotas_over", "refuse", "runs_of", "seen_as"),
-        *("thousandths", "transfer_messages", "transfer_messages_as", "visible_to"),
+        *("thousandths", "transfer_messages", "transfer_messages_as", "visible_to", "modseqs_secured", "claim_uploads"),
     )
 )
 """Functions of the first release that this program does not have, or not under this name."""

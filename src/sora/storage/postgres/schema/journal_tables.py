@@ -26,8 +26,8 @@ LEFT_OUT: Final = frozenset(
         "backup_progress",
         # Every restore ends all sign-ins.
         *("sessions", "push_subscriptions"),
-        # These belong to the journal itself, or only to earlier programs.
-        *("journal_notes", "journal_position", "journal_watch", "catalogued", "unlabelled_messages"),
+        # These belong to the journal itself.
+        *("journal_notes", "journal_position", "journal_watch"),
     )
 )
 RECORDED: Final = frozenset({table.name for table in MOVED_TABLES}.union(BODY_TABLES, LOCAL_TABLES) - LEFT_OUT)

@@ -1,14 +1,22 @@
 """Migration of a database to this program's schema: numbered deltas, applied once, by one node at a time.
 
-A delta is `deltas/NNNN_what.sql`. Its first line, `-- compat: N`, names the newest delta that a program must know to
-use the database afterwards. Each delta is a transaction, so that an interrupted migration can continue.
+A delta is `deltas/NNNN_what.sql`. Its first line, `-- compat: N`, names the oldest schema whose servers may keep
+running afterwards. Each delta is a transaction, so that an interrupted migration can continue. The SQL functions are
+updated in a further one (`definitions`).
 
-The SQL functions are updated in a further transaction (`definitions`), unless the database has a newer delta. Then a
-newer program has installed its functions, which stay.
+| this program finds                           | it                                                                   |
+|----------------------------------------------|----------------------------------------------------------------------|
+| a newer schema than its own                  | refuses, because it could neither write the journal nor restore      |
+| a running server that the deltas would break | refuses before the first delta                                       |
+| a running server of the previous release     | migrates, so that nodes can be upgraded one by one                   |
+| no older server                              | migrates, and shuts older programs out by raising `compat_version`   |
+
+A format that older programs cannot read may be written only after that last step: see `READ_FORMAT_DELTA`.
 """
 
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import cache
 from importlib import resources
 from typing import TYPE_CHECKING, Any, Final
@@ -51,22 +59,20 @@ _HAS_KEY: Final = "SELECT EXISTS (SELECT FROM pg_index WHERE indrelid = 'schema_
 _APPLIED: Final = "SELECT version, compat_version FROM schema_version"
 _RECORD: Final = "INSERT INTO schema_version (version, compat_version) VALUES (%(version)s, %(compat)s)"
 
+# Each server has a change feed, whose statements name its schema. Those of schema 103 say "knows teams" instead.
+_OLDEST_SERVER: Final = r"""
+SELECT min(coalesce(substring(query FROM 'schema (\d+)')::integer, CASE WHEN query ~ 'knows teams' THEN 103 ELSE 0 END))
+  FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'sora' AND query ~ '^LISTEN '
+"""
 
-PACKS_DELTA: Final = 40
-"""The delta that programs must know to read packs. Packs are written only if older programs can no longer start."""
-_BURIALS_DELTA: Final = 44
-"""The delta that programs must know to read bulk tombstones, which are written only if older programs cannot start."""
-TEXT_PACKS_DELTA: Final = 65
-"""The delta that programs must know to read summaries and text packs. The same rule applies."""
+WAY_BACK: Final = (
+    "to go back, stop all nodes, install the former version, and run `sora-admin restore --replace --at BACKUP"
+    " --without-later-mail` with the backup from before the upgrade. First read the manual's page roll-back.md"
+)
 JOURNAL_DELTA: Final = 92
 """The delta with the tables of the journal."""
-ORGANISATIONS_DELTA: Final = 97
-"""Programs must know this delta once there is a team, or a linked or alias domain.
-
-Older ones may still be running then, so that allows no new format.
-"""
-READ_FORMAT_DELTA: Final = f"SELECT max(compat_version) FROM schema_version WHERE version <> {ORGANISATIONS_DELTA}"  # noqa: S608
-"""Selects the newest delta whose formats may be written."""
+READ_FORMAT_DELTA: Final = "SELECT max(compat_version) FROM schema_version"
+"""Selects the newest delta whose formats may be written, because no program without it runs or can start."""
 _SHUT_OUT: Final = "UPDATE schema_version SET compat_version = version WHERE version = %(version)s"
 
 WAIT_MAX: Final = 120.0
@@ -96,6 +102,12 @@ def load_deltas() -> Sequence[SchemaDelta]:
     return sorted(deltas, key=lambda delta: delta.version)
 
 
+def find_newest_version() -> int:
+    """Return the schema version of this program, without reading its deltas."""
+    files = resources.files("sora.storage.postgres.schema.deltas").iterdir()
+    return max(int(match.group(1)) for file in files if (match := _NAME.match(file.name)))
+
+
 async def read_schema_status(settings: DatabaseSettings, reactor: "Reactor") -> SchemaStatus:
     """Return the schema version of a database without changing it. Raises `DatabaseUnavailable`."""
     connection = await ConnectionOpener(settings, reactor).start()
@@ -112,25 +124,14 @@ async def read_schema_status(settings: DatabaseSettings, reactor: "Reactor") -> 
     return SchemaStatus(version, steps[-1], needed, tuple(step for step in steps if step > version))
 
 
-async def migrate_database(
-    settings: DatabaseSettings,
-    reactor: "Reactor",
-    *,
-    wait_max: float = WAIT_MAX,
-    packs: bool = False,
-    text_packs: bool = False,
-) -> list[int]:
+async def migrate_database(settings: DatabaseSettings, reactor: "Reactor", *, wait_max: float = WAIT_MAX) -> list[int]:
     """Apply missing deltas and return their versions. `wait_max`: seconds to wait for another node's migration.
 
-    `packs`: keep programs from starting that cannot read packs or bulk tombstones; `text_packs`: the same for
-    text packs. Both always apply to a new database.
-    Raises `DatabaseUnavailable`, `Busy`; `ConfigurationInvalid` if the database needs a newer program.
+    Raises `DatabaseUnavailable`, `Busy`; `ConfigurationInvalid` if this program, or a running server, is too old.
     """
     connection = await ConnectionOpener(settings, reactor).start()
     try:
-        return await _migrate_connection(
-            connection, load_deltas(), definitions.load_functions(), wait_max, packs=packs, text_packs=text_packs
-        )
+        return await _migrate_connection(connection, load_deltas(), definitions.load_functions(), wait_max)
     except psycopg2.errors.InsufficientPrivilege as error:
         reason = f"{error.diag.message_primary}: {settings.user} must own what is in its database"
         raise ConfigurationInvalid([f"database: {reason}"]) from None
@@ -145,9 +146,6 @@ async def _migrate_connection(
     steps: Sequence[SchemaDelta],
     functions: Sequence[definitions.SqlFunction],
     wait_max: float,
-    *,
-    packs: bool,
-    text_packs: bool = False,
 ) -> list[int]:
     # Another node may be migrating. The lock belongs to the session and ends with it.
     await connection.query("SET statement_timeout = 0; SET client_min_messages = warning")
@@ -160,28 +158,33 @@ async def _migrate_connection(
     elif not (await connection.query(_HAS_KEY))[0][0]:
         raise ConfigurationInvalid(["database: it has only a part of a dump; create it again, and load the whole dump"])
     rows = await connection.query(_APPLIED)
-    applied = {int(version) for version, _ in rows}
-    needed = max((int(compat) for _, compat in rows), default=0)
+    present = max((int(version) for version, _ in rows), default=0)
     newest = steps[-1].version
-    if needed > newest:
+    if present > newest:
+        reason = f"the database has schema {present}, and this version of sora knows only {newest}"
+        raise ConfigurationInvalid([f"{reason}: install the newer version. Or, {WAY_BACK}"])
+    missing = [step for step in steps if step.version > present]
+    if missing and await _has_older_server(connection, max(step.compat_version for step in missing)):
         raise ConfigurationInvalid(
-            [f"the database has schema {max(applied)} and needs a sora that knows {needed}; this one knows {newest}"]
+            [f"a server that is too old for schema {newest} still uses the database: stop all its nodes first"]
         )
-    missing = [step for step in steps if step.version not in applied and step.version > max(applied, default=0)]
     for step in missing:
         await _apply_step(connection, step.sql, _RECORD, {"version": step.version, "compat": step.compat_version})
     needed = (await connection.query(READ_FORMAT_DELTA))[0][0]
-    if needed < PACKS_DELTA and (packs or not applied):
-        await connection.query(_SHUT_OUT, {"version": _BURIALS_DELTA})
-        needed = _BURIALS_DELTA
-    if needed < TEXT_PACKS_DELTA <= newest and (text_packs or not applied):
-        await connection.query(_SHUT_OUT, {"version": TEXT_PACKS_DELTA})
-        needed = TEXT_PACKS_DELTA
-    if newest >= max(applied, default=0):
-        await _update_functions(connection, steps, functions, needed)
+    if needed < newest and not await _has_older_server(connection, newest):
+        with suppress(psycopg2.errors.ReadOnlySqlTransaction):
+            await connection.query(_SHUT_OUT, {"version": newest})
+            needed = newest
+    await _update_functions(connection, steps, functions, needed)
     # Some poolers keep the session open, and with it the lock.
     await connection.query(f"SELECT pg_advisory_unlock({_LOCK})")
     return [step.version for step in missing]
+
+
+async def _has_older_server(connection: DatabaseConnection, version: int) -> bool:
+    """Return whether a server that does not know a delta is connected to the database."""
+    ((oldest,),) = await connection.query(_OLDEST_SERVER)
+    return oldest is not None and oldest < version
 
 
 async def _update_functions(

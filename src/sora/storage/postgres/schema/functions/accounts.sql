@@ -160,12 +160,8 @@ BEGIN
      WHERE id = account;
     -- The user directory may end only a suspension that it has made itself.
     UPDATE directory_links SET applied = (applied::jsonb - 'has_left' - 'suspended_at')::text WHERE account_id = account;
-    IF wanted = 'team' THEN
-        -- An older program takes a team for a person.
-        PERFORM exclude_older_programs();
-    END IF;
     IF 'team' IN (had, wanted) THEN
-        -- One that is still running honours this. The password is kept, because it may hold the link to a directory.
+        -- The password is kept, because it may hold the link to a directory.
         UPDATE secrets SET expires_at = CASE wanted WHEN 'team' THEN now() END WHERE account_id = account AND kind = 'main';
     END IF;
     IF wanted <> 'person' THEN

@@ -16,9 +16,7 @@ BEGIN
         uids_octets := '';
         RETURN;
     END IF;
-    -- Programs that do not know bulk tombstones may still be running. 97 is ORGANISATIONS_DELTA.
-    together := cardinality(gone) >= bulk_tombstone_min() AND how = 'expunge' AND box.attic_id IS NULL AND NOT box.private_seen
-                AND (SELECT max(compat_version) FROM schema_version WHERE version <> 97) >= 44;
+    together := cardinality(gone) >= bulk_tombstone_min() AND how = 'expunge' AND box.attic_id IS NULL AND NOT box.private_seen;
     WITH lost AS (
         DELETE FROM messages AS m WHERE m.ctid = ANY (gone) RETURNING m.*
     ), single AS (

@@ -57,30 +57,14 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION refuse_change IS 'Raise an error with a reason, unless that is NULL.';
 
-CREATE OR REPLACE FUNCTION exclude_older_programs() RETURNS void LANGUAGE plpgsql AS $$
-BEGIN
-    -- 97 is ORGANISATIONS_DELTA.
-    UPDATE schema_version SET compat_version = version WHERE version = 97 AND compat_version < version;
-    IF FOUND THEN
-        -- Each server has a change feed. That of a newer one has a comment in its statements.
-        PERFORM refuse_change('an older version of sora still uses this database: upgrade all nodes first')
-           FROM pg_stat_activity
-          WHERE datname = current_database() AND application_name = 'sora' AND query ~ '^LISTEN sora(;|$)';
-    END IF;
-END $$;
-COMMENT ON FUNCTION exclude_older_programs IS
-    'Keep programs from starting that know neither teams nor linked domains. Refused while such a server runs.';
-
 CREATE OR REPLACE FUNCTION begin_domain_change(named text[]) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     LOCK TABLE linked_domains, alias_domains IN EXCLUSIVE MODE;
     PERFORM refuse_change(format('%s is an alias of %s: name that domain, or remove the alias', domain, main_domain))
        FROM alias_domains WHERE domain = ANY (named);
-    -- An older program would refuse the mail for an alias domain, and empty the groups that cross domains.
-    PERFORM exclude_older_programs();
 END $$;
 COMMENT ON FUNCTION begin_domain_change IS
-    'Lock the tables of domains, refuse alias domains among the named ones, and keep older programs from starting.';
+    'Lock the tables of domains, and refuse alias domains among the named ones.';
 
 CREATE OR REPLACE FUNCTION announce_organisation(domains text[]) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE

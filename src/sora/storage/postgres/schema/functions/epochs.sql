@@ -104,7 +104,7 @@ BEGIN
     present_timeline := find_timeline();
     missed := least(greatest(5 * (present_timeline - (SELECT timeline FROM database_epoch)), 1), 50);
     INSERT INTO database_epoch (number) SELECT 0 WHERE NOT EXISTS (SELECT FROM database_epoch);
-    UPDATE database_epoch SET number = number + missed, timeline = present_timeline, is_in_all_rows = false;
+    UPDATE database_epoch SET number = number + missed, timeline = present_timeline;
     IF EXISTS (SELECT FROM accounts) THEN
         -- Running processes and clients may know mailboxes, bodies and messages by lost numbers.
         PERFORM setval(name, CASE name WHEN 'uid_validities' THEN skip_uids(nextval(name), missed)

@@ -10,7 +10,7 @@ COMMENT ON FUNCTION send_notice IS
 
 CREATE OR REPLACE FUNCTION queue_notice(payload text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    -- Earlier programs do not send queued notices.
+    -- Only the store's own connections send queued notices.
     IF current_setting('synchronous_commit') IN ('off', 'local')
        OR current_setting('sora.sends_queued_notices', true) IS DISTINCT FROM 'on' THEN
         PERFORM pg_notify('sora', payload);
