@@ -64,7 +64,7 @@ class CellRegistrationTests(DirectoryTests):
         await self.cells.create_directory("one")
         self.sql("two", "INSERT INTO schema_version VALUES (9999, 14)")
         try:
-            with self.assertRaisesRegex(ConfigurationInvalid, "has schema 9999"):
+            with self.assertRaisesRegex(Impossible, "has schema 9999"):
                 await self.cells.add_cell("two")
         finally:
             self.sql("two", "DELETE FROM schema_version WHERE version = 9999")
