@@ -297,7 +297,7 @@ wait_for_journal() {
 }
 
 has_no_notes() {
-    run_sql 'SELECT * FROM journal_notes' | grep -F '(0 rows)'
+    run_sql 'SELECT * FROM journal_notes WHERE noted_at IS NOT NULL' | grep -F '(0 rows)'
 }
 
 # Thirty seconds before the next command, the journal has a state without this mistake.

@@ -167,9 +167,10 @@ class OwnDatabaseGate(StateGate):
         self._state = DatabaseState.UNCHECKED
         if is_serving:
             # `record_check` and `begin_restore` send this notice.
-            store.feed.subscribe(EVERYONE_FEED_ID, self._forget_check)
+            store.feed.subscribe(EVERYONE_FEED_ID, lambda _: self.forget_check())
 
-    def _forget_check(self, _: object) -> None:
+    def forget_check(self) -> None:
+        """Ask the database again before the next answer."""
         self._cleared_connections = -1
 
     async def allows(self, activity: Activity) -> bool:

@@ -15,6 +15,10 @@ LAG_MAX: Final = 300.0
 """Seconds from which health and `doctor` report that the journal is behind, as the alert `SoraJournalBehind` does."""
 PAUSE_MAX: Final = 60.0
 """Seconds without a running node after which a starting one takes the database for unchecked."""
+_LATER_SCHEMA: Final = (
+    "a newer version of sora has upgraded the database, so its journal is unreadable for this one, and only upgraded"
+    " nodes write it: upgrade this node"
+)
 
 
 class DatabaseState(Enum):
@@ -27,7 +31,7 @@ class DatabaseState(Enum):
     UNCHECKED = "unchecked"
     """It was started, copied or out of use, and the object store has not yet shown that it is the writer."""
     WAITING = "waits for the operator"
-    """Another database has written the newest segment, or a restore is not finished."""
+    """The comparison has found another history or another writer, or a restore is not finished."""
     REHEARSAL = "rehearsal"
     """`restore --rehearse` has made it. It only reads the object store."""
 
@@ -64,7 +68,7 @@ def find_state(record: JournalRecord) -> DatabaseState:
     """Return the state that a database has recorded. `JournalFence.check` compares it with the object store first."""
     if record.is_rehearsal and not record.is_unfinished:
         return DatabaseState.REHEARSAL
-    if record.is_unfinished or record.hold is not None:
+    if record.is_unfinished or record.hold is not None or record.place_hold is not None:
         return DatabaseState.WAITING
     if not record.is_checked:
         return DatabaseState.UNCHECKED
@@ -79,8 +83,9 @@ def explain_state(record: JournalRecord) -> str | None:
         DatabaseState.WAITING: (
             "a restore or an import is not finished: repeat its command, or run `sora-admin import-s3`"
             if record.is_unfinished
-            else record.hold
+            else record.hold or record.place_hold
         ),
+        DatabaseState.WRITER: _LATER_SCHEMA if record.has_later_schema else None,
         DatabaseState.REHEARSAL: "this is a rehearsal: it changes nothing in the object store, and sends no mail",
         DatabaseState.UNCHECKED: "the database may have been restored, and the object store must answer to tell",
         DatabaseState.LACKS_MAIL: (

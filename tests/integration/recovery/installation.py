@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from functools import lru_cache, partial
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
+from unittest import mock
 
 import attrs
 from twisted.internet import reactor
@@ -27,7 +28,7 @@ from sora.mail.delivery.recipient_lookup import resolve_recipients
 from sora.recovery.backup.create import BackupRun, BackupSource
 from sora.recovery.backup.repository import BackupRepository
 from sora.recovery.import_report import RebuildOptions, RebuildTotals
-from sora.recovery.journal import content
+from sora.recovery.journal import content, signs
 from sora.recovery.journal.fence import JournalFence
 from sora.recovery.journal.keeper import JournalKeeper
 from sora.recovery.journal.listing import JournalListing, list_journal
@@ -321,6 +322,20 @@ class InstallationCase(unittest.TestCase):
         """Run a round of a server's watch in which the sign of life is due."""
         await self.store.journal.request_sign_of_life()
         await self.make_watch(self.make_keeper(), **chosen).step()
+
+    async def give_foreign_sign(self, period: float = 20.0, objects: Any = None) -> None:
+        """Give a sign of life as another database does."""
+        objects = objects or self.objects
+        await objects.put(signs.SignOfLife((await signs.read_newest_sign(objects)).number + 1, period).key, b"")
+
+    def watch_signs(self, *, is_alive: bool, objects: Any = None) -> MonkeyPatcher:
+        """Let the watching of signs take no time, while another writer gives them or does not."""
+
+        async def sleep(*_: Any) -> None:
+            if is_alive:
+                await self.give_foreign_sign(objects=objects)
+
+        return self.patch(signs, "aio", mock.Mock(sleep=sleep))
 
     async def assert_state(self, state: DatabaseState) -> None:
         self.assertIs(find_state(await JournalFence(self.store, self.objects).check()), state)

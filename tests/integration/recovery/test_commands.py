@@ -11,7 +11,7 @@ from sora.app.wiring.closers import Closers, close_all
 from sora.app.wiring.storage import open_for_administration
 from sora.core.errors import ConfigurationInvalid, Temporary
 from sora.recovery.errors import BackupFailed
-from sora.recovery.journal import fence, names
+from sora.recovery.journal import names
 from sora.recovery.journal.writer import NotTheWriter
 from sora.recovery.restore.state_choice import LATEST
 from sora.recovery.state_gate import OwnDatabaseGate
@@ -35,7 +35,7 @@ class StateTests(InstallationCase):
         await super().fill_installation()
         await self.run_watch()
         await self.stored.put(ORPHAN, b"a body")
-        await fence.give_sign_of_life(self.objects, 0.0)
+        await self.give_foreign_sign(0.0)
         for path in (self.directory / "objects").rglob("*"):
             os.utime(path, (time.time() - 2 * 86_400,) * 2)
 
@@ -111,7 +111,7 @@ class RehearsalTests(InstallationCase):
     async def test_rehearsal_beside_the_running_server_changes_no_object_and_contacts_nobody(self) -> None:
         await self.deliver("uploaded", is_uploaded=True)
         await self.write_journal()
-        await fence.give_sign_of_life(self.objects, 20.0)
+        await self.give_foreign_sign(20.0)
         before, [key] = await self.read_objects(), await self.list_keys("domain/")
         await self.lose_database()
         await self.restore(is_rehearsal=True)

@@ -2,6 +2,7 @@
 
 # ruff: noqa: S608  the pieces are constants
 
+from contextlib import closing
 from functools import partial
 from typing import Any
 from unittest import mock
@@ -17,16 +18,20 @@ from sora.core.errors import AddressPassesOn, ConfigurationInvalid, NothingKept,
 from sora.core.rights import RightsEdit, parse_rights
 from sora.jobs.collect import Collector
 from sora.mail.address_directory import provide_account
+from sora.recovery.comparison import JournalMissing
 from sora.recovery.errors import BackupFailed
-from sora.recovery.journal import fail_over, fence, names
+from sora.recovery.journal import fail_over, names
 from sora.recovery.journal import watch as watch_module
-from sora.recovery.journal.fence import JournalMissing
+from sora.recovery.journal.catch_up import JournalCatchUp
+from sora.recovery.journal.content import BlockKind
 from sora.recovery.journal.writer import NotTheWriter
 from sora.recovery.restore.state_choice import LATEST
 from sora.recovery.state_gate import OwnDatabaseGate
 from sora.recovery.states import PAUSE_MAX, Activity, DatabaseState
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.accounts import AccountStatus
+from sora.storage.postgres.schema.journal_tables import RECORDED
+from tests.integration.database import server
 from tests.integration.recovery.installation import ANN, BOB, RESTART_POSTGRESQL, InstallationCase
 from tests.long import long_test
 
@@ -101,6 +106,7 @@ class CopyTests(FenceCase):
         with self.assertRaisesRegex(NotTheWriter, "another database has written.*restore --replace.*import-s3"):
             await self.open_writer().write_segment()
         await self.collect()
+        await self.store.journal.record_rival()
         with capturedLogs() as events:
             await self.run_watch(keep=-1)
         await self.make_watch().stopService()
@@ -301,7 +307,7 @@ class FirstSegmentTests(FenceCase):
         await watch.step()
         self.assertTrue(await watch.permit_deletion())
         self.assertEqual(self.sql("SELECT count(*) FROM journal_notes"), [(1,)])
-        self.assertEqual(await self.list_keys(names.JOURNAL_PREFIX), [names.ALIVE_KEY])
+        self.assertEqual(await self.list_keys(names.JOURNAL_PREFIX), await self.list_keys(names.SIGNS_PREFIX))
 
 
 class CollectorTests(FenceCase):
@@ -338,7 +344,72 @@ class CollectorTests(FenceCase):
         self.assertFalse(await self.make_watch(needs_journal=False).permit_deletion())
 
 
+@long_test
+class ReplayTests(FenceCase):
+    def read_rows(self) -> dict[str, list[Any]]:
+        query = " UNION ALL ".join(
+            f"SELECT '{name}', ARRAY(SELECT t::text FROM {name} AS t ORDER BY 1)"
+            for name in RECORDED - {"database_epoch"}
+        )
+        return dict(self.sql(query))
+
+    async def test_database_that_is_behind_gets_every_row_and_uses_no_uid_again(self) -> None:
+        bob = await self.create_account(BOB)
+        await self.deliver("not yet in a segment")
+        copy = await self.copy_database()
+        await self.store.accounts.set_password(self.ann, "{BLF-CRYPT}another")
+        await self.expunge("old")
+        await self.write_journal()
+        self.purge_account(bob)
+        await self.create_account(BOB)
+        await self.deliver("later", to=BOB)
+        await self.store.journal.begin_epoch()
+        await self.write_journal()
+        rows = self.read_rows()
+        lost_uid = await self.deliver("after the last segment")
+        await self.use_database(copy)
+        await self.run_watch()
+        await self.assert_state(DatabaseState.WRITER)
+        self.assertEqual(self.read_rows(), rows)
+        self.assertEqual(await self.store.journal.list_disabled_triggers(), [])
+        self.assertGreater(await self.deliver("new"), lost_uid)
+
+    async def test_own_changes_of_other_rows_stay_and_reach_the_journal(self) -> None:
+        await self.create_account(BOB)
+        await self.write_journal()
+        await self.fail_over()
+        await self.store.journal.begin_epoch()
+        await self.deliver("own", to=BOB)
+        await self.run_watch()
+        await self.assert_state(DatabaseState.WRITER)
+        await self.write_journal()
+        await self.lose_database()
+        await self.import_objects()
+        self.assert_mail("ann inbox old", "ann inbox lost", "bob inbox own")
+
+    def test_replay_can_replace_the_rows_of_every_table(self) -> None:
+        with closing(JournalCatchUp(server().settings(self.name), bytes(32))) as catch_up:
+            for table in catch_up._replay._tables.values():
+                catch_up._replay._step = 1
+                catch_up._cursor.execute("SET sora.journal_step = 1")
+                catch_up._replay._choose_target(table, BlockKind.KEYS)
+                catch_up._cursor.execute(
+                    f"INSERT INTO keys_of_{table.name} {table.select_keys(table.name)};"
+                    f"INSERT INTO rows_of_{table.name} SELECT * FROM {table.name}"
+                )
+            rows = self.read_rows()
+            [(position,)] = self.sql("SELECT position FROM journal_position")
+            catch_up.commit(position, names.SegmentName(names.JournalPosition(9), None, 0.0))
+        self.assertEqual(self.read_rows(), rows)
+
+
 class FailOverTests(FenceCase):
+    """A running session has changed the inbox in the standby, so the segments cannot be replayed."""
+
+    async def fail_over(self, *changes: Any) -> None:
+        await super().fail_over(*changes)
+        self.sql("UPDATE mailboxes SET highest_modseq = highest_modseq + 1")
+
     async def assert_keeps_waiting(self) -> None:
         await self.run_watch()
         await self.assert_state(DatabaseState.WAITING)
@@ -361,6 +432,14 @@ class FailOverTests(FenceCase):
     @long_test
     async def test_standby_that_lacks_a_new_address_waits(self) -> None:
         await self.fail_over(lambda: self.store.accounts.add_alias(self.ann, BOB))
+        await self.assert_keeps_waiting()
+
+    @long_test
+    async def test_standby_that_lacks_a_change_of_the_outbox_waits(self) -> None:
+        async def note_change() -> None:
+            self.sql("INSERT INTO journal_notes (relation, key1) VALUES ('outbox', '{1}')")
+
+        await self.fail_over(note_change)
         await self.assert_keeps_waiting()
 
     @long_test
@@ -388,15 +467,15 @@ class FailOverTests(FenceCase):
     @long_test
     async def test_nothing_takes_over_while_the_writer_gives_signs_of_life(self) -> None:
         await self.fail_over()
-        await fence.give_sign_of_life(self.objects, 20.0)
-        patch = self.patch(fence, "aio", mock.Mock(sleep=lambda *_: fence.give_sign_of_life(self.objects, 20.0)))
+        await self.give_foreign_sign()
+        patch = self.watch_signs(is_alive=True)
         await self.assert_keeps_waiting()
         for command in (self.import_objects, partial(self.restore, replace=True)):
             with self.assertRaisesRegex(BackupFailed, "Stop that server first"):
                 await command()
         patch.restore()
         # The other server may only be restarting.
-        await fence.give_sign_of_life(self.objects, 0.0)
+        await self.give_foreign_sign(0.0)
         await self.assert_keeps_waiting()
 
     @long_test

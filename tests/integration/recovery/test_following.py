@@ -11,8 +11,9 @@ from twisted.internet.defer import fail
 from sora.admin.backup.command_host import CommandHost
 from sora.core.errors import ObjectStoreUnavailable, StorageFull, Temporary
 from sora.recovery.backup import expiry, follower
-from sora.recovery.backup.follower import BackupFollower, FollowedPlace
-from sora.recovery.backup.ownership import check_owner, claim_place
+from sora.recovery.backup.follower import BackupFollower
+from sora.recovery.backup.ownership import claim_place, read_claim
+from sora.recovery.backup.place_check import FollowedPlace
 from sora.recovery.errors import BackupFailed
 from sora.recovery.journal import content
 from sora.recovery.journal.listing import JournalListing, list_journal
@@ -46,12 +47,14 @@ class FollowingCase(InstallationCase):
     def copies(self) -> Any:
         return self.repository.objects
 
-    def make_follower(self, node: str = "one") -> BackupFollower:
+    def describe_place(self, node: str = "one") -> FollowedPlace:
         keys = list(self.configuration.storage.sealing.decode_keys().values())
-        place = FollowedPlace(
+        return FollowedPlace(
             name=PLACE, get_repository=lambda: self.repository, source=self.stored, sealing_keys=keys, node=node
         )
-        return BackupFollower(self.store, place, reactor=reactor, interval=0.01)
+
+    def make_follower(self, node: str = "one") -> BackupFollower:
+        return BackupFollower(self.store, self.describe_place(node), reactor=reactor, interval=0.01)
 
     async def follow(self, job: BackupFollower | None = None) -> datetime:
         """Store all changes in the journal, copy them, and return a moment that has them."""
@@ -196,11 +199,7 @@ class RestoreFromPlaceTests(FollowingCase):
     async def test_restore_on_another_host_is_refused_while_the_server_still_follows(self) -> None:
         await self.follow()
         await self.lose_host()
-
-        async def is_alive(objects: Any, *_: Any) -> bool:
-            return await objects.get("journal/alive") is not None
-
-        self.patch(place_handover, "is_writer_alive", is_alive)
+        self.watch_signs(is_alive=True, objects=self.copies)
         with self.assertRaisesRegex(BackupFailed, "another server still copies"):
             await self.restore(is_own_place=True)
 
@@ -397,17 +396,20 @@ class FollowerTests(FollowingCase):
         await self.follow(job := self.make_follower())
         number = (await self.list_copies()).head.position.number + 1
         await self.copies.put(f"journal/log/000000000/{number:03}-{'f' * 12}_start_1", b"")
+        self.watch_signs(is_alive=True, objects=self.copies)
         for subject in ("same number", "higher number"):
             await self.deliver(subject)
             with self.assertRaisesRegex(Temporary, "has written there"):
                 await self.follow(job)
+            self.watch_signs(is_alive=False)
+        self.assertIsNone((await self.store.journal.read_record()).place_hold)
 
     @long_test
     async def test_server_that_has_lost_its_object_store_stays_the_owner(self) -> None:
         await self.follow()
         await self.stored.delete([OWNER_KEY])
         await self.follow()
-        self.assertTrue(await check_owner(self.stored, self.copies))
+        self.assertEqual(await read_claim(self.stored), await read_claim(self.copies))
 
     @long_test
     async def test_body_that_stays_unreadable_holds_up_no_later_mail(self) -> None:

@@ -14,7 +14,7 @@ from sora import aio
 from sora.core.errors import Busy, DatabaseUnavailable, ObjectStoreUnavailable
 from sora.core.flags import SEEN, FlagChangeMode
 from sora.core.rights import RightsEdit, parse_rights
-from sora.recovery.journal import content, names, snapshots
+from sora.recovery.journal import content, names, signs, snapshots
 from sora.recovery.journal import keeper as keeper_module
 from sora.recovery.journal import watch as watch_module
 from sora.recovery.journal import writer as writer_module
@@ -303,8 +303,54 @@ class JobTests(JournalCase):
             await keeper.step()
             await self.run_watch()
         after = await self.read_objects()
-        del after[names.ALIVE_KEY]
+        for key in await self.list_keys(names.SIGNS_PREFIX):
+            del after[key]
         self.assertEqual(after, before)
+
+    async def test_idle_server_gives_fewer_signs_overwrites_none_and_deletes_old_ones(self) -> None:
+        self.patch(signs, "_SIGNS_BETWEEN_DELETIONS", 6)
+        watch = self.make_watch()
+        with mock.patch.object(self.stored, "put", wraps=self.stored.put) as put:
+            for _ in range(14):
+                await watch.step()
+                self.sql("UPDATE journal_watch SET alive_at = now() - interval '1 s'")
+        keys = [call.args[0] for call in put.call_args_list]
+        self.assertEqual([key.partition("_")[2] for key in keys], ["40"] * 3 + ["200"] * 3)
+        self.assertEqual(await self.list_keys(names.SIGNS_PREFIX), keys[:-4:-1])
+
+    async def test_use_of_a_password_starts_no_segment_and_goes_into_the_next_one(self) -> None:
+        await (keeper := self.make_keeper()).step()
+        before = await self.list_keys()
+        self.sql("UPDATE secrets SET last_used = now()")
+        await keeper.step()
+        self.assertEqual((await self.list_keys(), await self.store.journal.measure_lag()), (before, 0))
+        await self.deliver("later", is_uploaded=True)
+        await keeper.step()
+        key = (await self.list_journal()).head.key
+        self.assertIn("secrets", content.decode_entry(key, await self.objects.get(key))[0].columns)
+        self.sql("UPDATE secrets SET last_used = now(), hash = 'another'")
+        self.assertTrue(await self.store.journal.has_notes())
+
+    async def test_pages_of_many_notes_are_given_back(self) -> None:
+        self.patch(keeper_module, "_NOTES_SIZE_MAX", 100_000)
+        self.sql("INSERT INTO journal_notes (relation) SELECT 'outage' FROM generate_series(1, 5000)")
+        self.sql("DELETE FROM journal_notes")
+        await (keeper := self.make_keeper()).step()
+        await keeper._base
+        self.assertEqual(await self.store.journal.measure_notes(), 0)
+
+    async def test_moments_do_not_fall_with_the_clock_nor_in_a_new_timeline(self) -> None:
+        self.sql("UPDATE journal_position SET moment = moment + 1000000")
+        await self.deliver("later")
+        ahead = await self.write_journal()
+        self.sql("UPDATE journal_position SET moment = NULL")
+        await self.store.journal.take_over(0)
+        self.assertGreater(await self.write_journal(), ahead)
+        self.assertGreater(ahead, self.sql("SELECT now() + interval '1 day'")[0][0])
+
+    def test_moments_follow_the_running_time_while_the_clock_is_behind(self) -> None:
+        moments = snapshots.RisingMoments(0.0, iter([0.0, 10.0, 20.0]).__next__)
+        self.assertEqual([moments.choose_moment(now, 0.0) for now in (1000.0, 5.0, 1021.0)], [1000.0, 1010.0, 1021.0])
 
     async def test_segment_waits_for_an_upload_only_until_its_oldest_change_is_an_interval_old(self) -> None:
         pauses: list[float] = []

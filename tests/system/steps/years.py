@@ -33,7 +33,7 @@ def wait_for_uploads(world: World, cell: str) -> None:
 
 def wait_for_journal(world: World, cell: str) -> None:
     """Wait until the journal has all changes."""
-    wait_for_none(world, cell, "journal_notes", "the journal is not written")
+    wait_for_none(world, cell, "journal_notes WHERE noted_at IS NOT NULL", "the journal is not written")
 
 
 @contextlib.contextmanager

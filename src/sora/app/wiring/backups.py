@@ -15,6 +15,7 @@ from sora.app.wiring.objects import OnOutage, make_patient, open_bucket, open_st
 from sora.config.model import Configuration
 from sora.config.secret import decode_key
 from sora.core.errors import ConfigurationInvalid
+from sora.recovery.backup.place_check import FollowedPlace, PlaceCheck
 from sora.recovery.backup.repository import BackupRepository
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.objects import ObjectStore
@@ -82,19 +83,32 @@ def _open_followed_place(
     return make_repository(configuration, directory, reactor)
 
 
-def make_backup_follower(
-    configuration: Configuration, store: PostgresStore, reactor: Reactor, closers: Closers, *, node: str
-) -> "BackupFollower | None":
-    """Return the job, if the configuration asks for it."""
-    if (name := configuration.followed_place) is None:
-        return None
-    from sora.recovery.backup.follower import BackupFollower, FollowedPlace
-
-    place = FollowedPlace(
+def _describe_place(
+    configuration: Configuration, name: str, store: PostgresStore, reactor: Reactor, closers: Closers, node: str = ""
+) -> FollowedPlace:
+    return FollowedPlace(
         name=name,
         get_repository=cache(partial(_open_followed_place, configuration, name, reactor, closers)),
         source=open_stored_objects(configuration, reactor, closers, serving=True, store=store),
         sealing_keys=list(configuration.storage.sealing.decode_keys().values()),
         node=node,
     )
+
+
+async def check_followed_place(
+    configuration: Configuration, name: str, store: PostgresStore, reactor: Reactor, closers: Closers
+) -> None:
+    """Compare a server that starts with the place of its backups."""
+    await PlaceCheck(store, _describe_place(configuration, name, store, reactor, closers), reactor).check_at_start()
+
+
+def make_backup_follower(
+    configuration: Configuration, store: PostgresStore, reactor: Reactor, closers: Closers, *, node: str
+) -> "BackupFollower | None":
+    """Return the job, if the configuration asks for it."""
+    if (name := configuration.followed_place) is None:
+        return None
+    from sora.recovery.backup.follower import BackupFollower
+
+    place = _describe_place(configuration, name, store, reactor, closers, node)
     return BackupFollower(store, place, reactor=reactor, interval=configuration.catalogue.interval)

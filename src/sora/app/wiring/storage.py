@@ -33,6 +33,7 @@ from sora.mail.reading.body_reader import CachedBodyReader
 from sora.mail.reading.part_reader import run_at_once
 from sora.mail.texts.text_reader import TextReader
 from sora.recovery.journal.fence import JournalFence
+from sora.recovery.journal.signs import name_site
 from sora.recovery.state_gate import OtherCellGate, OwnDatabaseGate
 from sora.recovery.states import PAUSE_MAX, list_rehearsal_complaints
 from sora.storage.disk.cache import INLINE_MAX, SegmentCache
@@ -190,8 +191,17 @@ class OpenStorage:
         """Let a server's mail wait while the database may be an old copy, and check it for the first time."""
         self.gate = self._add_gate(needs_journal=self.configuration.catalogue.enabled)
         await self.store.journal.forget_check(after_pause=PAUSE_MAX)
+        place = self.configuration.followed_place
+        with suppress(SoraError):
+            await self.store.journal.forget_place_check(kept=place or "")
         with suppress(SoraError):
             await self.gate.check_addresses()
+        if place is not None:
+            from sora.app.wiring.backups import check_followed_place
+
+            with suppress(SoraError):
+                await check_followed_place(self.configuration, place, self.store, self._reactor, self.closers)
+            self.gate.forget_check()
 
     async def compare_with_journal(self) -> JournalRecord:
         """Do `JournalFence.check`. Raises as that and as `objects`."""
@@ -207,6 +217,8 @@ class OpenStorage:
             self.cells.doubts_addresses = True
 
     def _add_gate(self, *, needs_journal: bool) -> OwnDatabaseGate:
+        embedded_state = self.configuration.embedded.state.absolute() if self.configuration.database is None else None
+        self.store.journal.site = name_site(self.database, embedded_state)
         make_gate = partial(
             OwnDatabaseGate,
             store=self.store,

@@ -36,6 +36,8 @@ async def check_journal(service: ExaminedService) -> list[DoctorFinding]:
                 "the object store has mail that this database lacks, so the clean-up deletes nothing there", step
             )
         )
+    if state is DatabaseState.WRITER and record.has_later_schema:
+        findings.append(make_warning("this program writes no journal", explain_state(record) or ""))
     if tables := await store.journal.list_disabled_triggers():
         step = "enable them, and run `INSERT INTO journal_notes VALUES ('*')` in the database for a new base"
         findings.append(

@@ -30,10 +30,12 @@ from sora.recovery.backup.database_dump import DumpReader
 from sora.recovery.backup.expiry import BackupExpiry, ExpiryRun
 from sora.recovery.backup.inventory import DumpFacts, ObjectInventory, read_dump
 from sora.recovery.backup.journal_check import JournalCheck
-from sora.recovery.backup.ownership import PlaceTaken, check_owner, claim_place, identify_store
+from sora.recovery.backup.ownership import claim_place, identify_store
 from sora.recovery.backup.repository import Backup, BackupListing, BackupRepository, ListingCursor, read_chunk
+from sora.recovery.comparison import SAME, compare_with_place
 from sora.recovery.database import read_facts, read_history
 from sora.recovery.errors import BackupFailed
+from sora.recovery.journal.signs import WriterSigns, is_writer_alive
 from sora.storage.held_lease import hold_lease
 from sora.storage.interfaces.leases import LeaseLost, LeaseStore
 from sora.storage.interfaces.objects import BucketFull, ObjectStore
@@ -126,7 +128,8 @@ class BackupRun:
         """Make the backup, and delete old ones if nothing is wrong. Raises `BackupFailed` and the stores' errors."""
         listing = await self._repository.list_backups()
         await self._check_database(listing)
-        await check_owner(self._source.objects, self._repository.objects)
+        if (result := await compare_with_place(self._source.objects, self._repository.objects)) != SAME:
+            raise BackupFailed(result.advice)
         deleted = 0
         try:
             outcome = await self._make_backup(listing)
@@ -145,11 +148,17 @@ class BackupRun:
     async def take_place_back(self, store: PostgresStore) -> None:
         """Become the owner of the place, if another server of this database is. Raises `BackupFailed`."""
         await self._check_database(await self._repository.list_backups())
-        try:
-            await check_owner(self._source.objects, self._repository.objects)
-        except PlaceTaken:
-            await identify_store(self._source.objects, anew=True)
-            await claim_place(store, self._source.objects, self._repository.objects)
+        stored = self._source.objects
+        copies = self._repository.objects
+        is_held = (await store.journal.read_record()).place_hold is not None
+        signs = WriterSigns(store.journal, copies, "place")
+        if not is_held and await compare_with_place(stored, copies, signs=signs) == SAME:
+            return
+        if await is_writer_alive(copies, self._reactor):
+            raise BackupFailed("another server still copies its mail to this place: stop it, or choose another place")
+        await store.journal.skip_unknown_epochs()
+        await identify_store(stored, anew=True)
+        await claim_place(store, stored, copies)
 
     async def _expire_backups(self, keep: float, made: Backup | None, known: list[Backup]) -> BackupExpiry:
         now = made.moment if made else (await self._run(read_facts, self._source.database)).now
@@ -177,6 +186,8 @@ class BackupRun:
         repository = self._repository
         await repository.repair_descriptions(listing.backups)
         doubts = await repository.list_doubts()
+        archived = await repository.list_archived_files()
+        doubts |= archived
         known_missing_keys: set[str] = set()
         for _ in range(_ATTEMPTS):
             backup, inventory = await self._begin_backup(listing, doubts), ObjectInventory()
@@ -205,6 +216,12 @@ class BackupRun:
         backup = await self._count_objects(backup, inventory)
         await repository.add_backup(backup)
         await repository.remove_doubts(doubts - set(map(repository.objects.find_file, self._uncopied)))
+        if archived:
+            left = len(await repository.list_archived_files())
+            warnings.append(
+                f"{len(archived):,} files of the place were in an archive storage class, which no restore can read, and"
+                f" {left:,} of them could not be replaced: remove the bucket's lifecycle rule that archives them"
+            )
         warnings += [f"backup {one.name} cannot be used: {one.reason}" for one in listing.unreadable]
         warnings += [
             f"backup {one.name} is dated after this one: check the clock of the database's host"

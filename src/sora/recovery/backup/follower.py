@@ -6,25 +6,22 @@ else waits for it: an absent or full place delays no mail.
 """
 
 import heapq
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from typing import Final, TypeVar
 
-import attrs
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from sora import aio
 from sora.aio import Reactor
-from sora.core.errors import Busy, SoraError, StorageFull, Temporary
+from sora.core.errors import Busy, ObjectStoreUnavailable, SoraError, StorageFull, Temporary
 from sora.jobs.worker import BackgroundWorker
 from sora.recovery.backup.copying import ObjectCopier
 from sora.recovery.backup.journal_copy import CopyTroubles, JournalCopy
-from sora.recovery.backup.ownership import confirm_owner
+from sora.recovery.backup.place_check import FollowedPlace, PlaceCheck
 from sora.recovery.backup.repository import Backup, BackupRepository, ListingCursor
 from sora.recovery.errors import BackupFailed
-from sora.recovery.journal.fence import give_sign_of_life
 from sora.recovery.journal.keeper import INTERVAL_MAX, ROUNDS_IN_PERIOD
 from sora.recovery.journal.listing import list_bases
 from sora.recovery.journal.names import (
@@ -36,6 +33,7 @@ from sora.recovery.journal.names import (
     parse_segment_key,
 )
 from sora.recovery.journal.replay import JournalDamaged
+from sora.recovery.journal.signs import count_promised_periods
 from sora.recovery.states import Activity, find_state, is_allowed
 from sora.storage.disk.object_store import DirectoryMissing
 from sora.storage.held_lease import hold_lease
@@ -57,19 +55,6 @@ _PAUSE_MAX: Final = 15.0
 """Seconds between two rounds that fail."""
 _LEASE_SECONDS: Final = 10.0
 _STOP_TIME_MAX: Final = 5.0
-
-
-@attrs.frozen(kw_only=True)
-class FollowedPlace:
-    """The place of the backups, and what a node needs to copy there."""
-
-    name: str
-    get_repository: Callable[[], BackupRepository]
-    """Returns the same repository each time. Raises `ConfigurationInvalid` if a secret is missing."""
-    source: ObjectStore
-    """The server's object store without decoding."""
-    sealing_keys: Sequence[bytes] = attrs.field(repr=False)
-    node: str
 
 
 def _explain_failure(error: SoraError) -> str:
@@ -97,7 +82,11 @@ class BackupFollower(BackgroundWorker):
         self._place = place
         self._reactor = reactor
         self._period = self._interval * ROUNDS_IN_PERIOD
-        self._next_sign_of_life = 0.0
+        self._check = PlaceCheck(store, place, reactor)
+        self._next_period = 0.0
+        """0 unless the last round has found this server to be the owner."""
+        self._idle_periods = 0
+        self._idle_position = ""
         self._next_survey = 0.0
         self._backups: list[Backup] = []
         """The backups of this database that the place had at the last survey."""
@@ -119,7 +108,8 @@ class BackupFollower(BackgroundWorker):
         try:
             await self._follow(target)
         except SoraError as error:
-            self._next_sign_of_life, problem = 0.0, _explain_failure(error)
+            self._next_period = 0.0
+            problem = _explain_failure(error)
             if not is_expected:
                 self._next_survey = self._clock.seconds() + _SURVEY_INTERVAL
             elif await self._store.backups.record_round(place.name, place.node, problem=problem):
@@ -130,7 +120,7 @@ class BackupFollower(BackgroundWorker):
         now, place = self._clock.seconds(), self._place
         is_survey = now >= self._next_survey or target.copied_position is None or not self._backups
         is_current = target.copied_position == target.position and not is_survey
-        if is_current and now < self._next_sign_of_life:
+        if is_current and await self._stay_idle(target):
             await self._store.backups.record_round(place.name, place.node, reached=target)
             return
         repository = await self._open_place(is_survey=is_survey)
@@ -138,9 +128,13 @@ class BackupFollower(BackgroundWorker):
             if lease is None:
                 return
             copy = await self._make_copy(repository)
-            first = None if is_survey else JournalPosition.parse(target.copied_position or "").number
-            await confirm_owner(self._store, place.source, repository.objects, first=first)
-            showing = aio.start(self._show_long_round(repository.objects))
+            await self._check.confirm_owner(target, is_survey=is_survey)
+            if now >= self._next_period or self._idle_periods:
+                # A place that takes no sign may still take the mail.
+                with nullcontext() if is_current else suppress(ObjectStoreUnavailable):
+                    await self._check.signs.give_sign(self._period)
+                self._begin_period(target, idle_periods=0)
+            showing = aio.start(self._show_long_round())
             try:
                 is_whole = is_current or await self._copy_journal(copy, repository.objects, target, is_survey=is_survey)
             finally:
@@ -152,17 +146,32 @@ class BackupFollower(BackgroundWorker):
             if is_survey:
                 await copy.retry_unreadable()
                 self._next_survey = now + _SURVEY_INTERVAL
-            if now >= self._next_sign_of_life:
-                await give_sign_of_life(repository.objects, self._period)
-                # Rounds are never quite on time.
-                self._next_sign_of_life = now + self._period - self._interval / 2
 
-    async def _show_long_round(self, copies: ObjectStore) -> None:
+    def _begin_period(self, target: FollowingTarget, *, idle_periods: int) -> None:
+        self._idle_position = target.position
+        self._idle_periods = idle_periods
+        # Rounds are never quite on time.
+        self._next_period = self._clock.seconds() + self._period - self._interval / 2
+
+    async def _stay_idle(self, target: FollowingTarget) -> bool:
+        """Renew the sign of life if that is due. Returns False if the place must be compared instead."""
+        if not self._next_period:
+            return False
+        if self._clock.seconds() < self._next_period:
+            return True
+        idle_periods = self._idle_periods + 1 if target.position == self._idle_position else 0
+        periods = count_promised_periods(idle_periods)
+        if periods and not await self._check.signs.renew_sign(self._period * periods):
+            return False
+        self._begin_period(target, idle_periods=idle_periods)
+        return True
+
+    async def _show_long_round(self) -> None:
         """Show to health and to restores that this server is at work, until cancelled."""
         with suppress(CancelledError, SoraError):
             while True:
                 await aio.sleep(self._clock, max(self._period / 2, 1.0))
-                await give_sign_of_life(copies, self._period)
+                await self._check.signs.give_sign(self._period)
                 await self._store.backups.record_round(self._place.name, self._place.node)
 
     async def _open_place(self, *, is_survey: bool) -> BackupRepository:
@@ -270,8 +279,8 @@ class BackupFollower(BackgroundWorker):
     async def _run_last_round(self, stopped: "Deferred[None]") -> None:
         async def finish() -> None:
             await self.step()
-            if self._next_sign_of_life:
-                await give_sign_of_life(self._place.get_repository().objects, 0.0)
+            if self._next_period:
+                await self._check.signs.renew_sign(0.0)
 
         await stopped
         try:

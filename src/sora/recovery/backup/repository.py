@@ -28,7 +28,7 @@ from sora import aio
 from sora.aio import Reactor
 from sora.core.errors import Corrupt, ObjectStoreUnavailable
 from sora.recovery.errors import BackupFailed
-from sora.storage.interfaces.objects import ObjectStore, iterate_object_pages
+from sora.storage.interfaces.objects import ArchivedObject, ObjectStore, iterate_object_pages
 from sora.storage.seal import (
     CHUNK,
     TAG,
@@ -363,6 +363,11 @@ class BackupRepository:
     async def list_doubts(self) -> set[str]:
         """Return the keys of the files that were found damaged."""
         return {key.removeprefix(_DOUBTS) async for key, _ in list_all_objects(self._plain, _DOUBTS)}
+
+    async def list_archived_files(self) -> set[str]:
+        """Return the keys of the files that the place lists, but does not let anybody read."""
+        pages = iterate_object_pages(self._plain)
+        return {entry.key async for page in pages for entry in page if isinstance(entry, ArchivedObject)}
 
     async def add_doubts(self, files: Iterable[str]) -> None:
         """Let the next backup read some files."""

@@ -32,6 +32,12 @@ _LEVEL: Final = -3
 """Most octets of segments are bodies that wait for their upload. Level 1 would take three times as long for them."""
 
 
+class LaterFormat(Corrupt):
+    """An object has a format that this program does not know."""
+
+    code = Corrupt.code
+
+
 class BlockKind(Enum):
     """The kind of data in a block."""
 
@@ -76,8 +82,10 @@ class JournalHeader:
     """In a base since schema 93: the position of the first segment of its timeline."""
     expired: dict[str, str] = attrs.Factory(dict)
     """The daily tables whose old rows were dropped, each with the time of its oldest remaining row."""
-    access_changes: list[str] | None = None
-    """In a segment: the names of its notes about accounts, addresses, passwords or rights. None: these are many."""
+    transactions: list[int] = attrs.Factory(list)
+    """In a segment: the names of the transactions whose changes it has, unless these are very many."""
+    minor_tables: list[str] = attrs.Factory(list)
+    """In a segment: the tables with only minor changes."""
     known: dict[str, dict[str, int]] | None = None
     """In the base of a replaced database that was not the writer: its `KnownUids`."""
     parts: list[tuple[str, str]] = attrs.Factory(list)
@@ -140,7 +148,7 @@ def decode_entry(key: str, packed: bytes, secret_key: bytes | None = None) -> tu
         first, *blocks, signature = decode_blocks(packed)
         values: dict[str, Any] = json.loads(first.data)
         if values["format"] != FORMAT:
-            raise Corrupt("was written by a newer version of sora")
+            raise LaterFormat("was written by a newer version of sora")
         header = JournalHeader(**{name: values[name] for name in attrs.fields_dict(JournalHeader).keys() & values})
     except (KeyError, RecursionError, TypeError, ValueError):
         raise Corrupt("is damaged") from None

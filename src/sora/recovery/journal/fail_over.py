@@ -1,20 +1,27 @@
-"""The one case in which a database that is behind the journal goes on without the operator.
+"""Lets a database that waits go on without the operator, if the former writer has ended and nothing is undone by that.
 
-An asynchronous standby can lack the last segments of its primary. Mail should not stop for that, if these have changed
-no account, address, password or right.
+A database that is behind replays the segments. After an asynchronous fail-over, running sessions may already have
+changed the same mailboxes. Mail should not stop for that, so the database then goes on if the segments have only mail.
 """
 
+from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
 from twisted.logger import Logger
 
+from sora import aio
 from sora.aio import Reactor
 from sora.core.errors import Corrupt
-from sora.recovery.journal import fence as fences
+from sora.recovery.comparison import HistoryRelation, compare_with_store, find_first_number
+from sora.recovery.database import disconnect_servers, pin_primary
+from sora.recovery.journal.catch_up import HistoriesParted, JournalCatchUp
 from sora.recovery.journal.fence import JournalFence
 from sora.recovery.journal.listing import list_journal
-from sora.recovery.journal.names import JournalPosition
+from sora.recovery.journal.names import SegmentName
 from sora.recovery.journal.replay import JournalReader
+from sora.recovery.journal.secret_keys import derive_secret_key
+from sora.recovery.journal.signs import WriterSigns, is_writer_alive, read_newest_sign
 from sora.storage.held_lease import hold_lease
 from sora.storage.interfaces.journal import JournalRecord
 from sora.storage.postgres.maintenance.journal import UnmergedState
@@ -23,6 +30,15 @@ log = Logger()
 
 _LOST_SEGMENTS_MAX: Final = 100
 _LEASE_SECONDS: Final = 20.0
+_MAIL_TABLES: Final = frozenset(
+    (
+        *("mailboxes", "messages", "private_seen", "tombstones", "burials", "unique_ids", "remembered"),
+        *("bodies", "staged_bodies", "discarded_objects", "body_texts", "waiting_texts", "packed_texts", "text_packs"),
+        *("thread_links", "thread_moves", "linked_mailboxes", "linked_accounts", "object_changes", "object_states"),
+        *("deliveries", "audit_events", "api_calls", "master_uses", "domain_quotas"),
+    )
+)
+"""Losing changes of these tables gives nobody access, and sends nothing. `import-s3` brings the mail back."""
 
 
 class FailOver:
@@ -31,32 +47,107 @@ class FailOver:
     def __init__(self, fence: JournalFence, reactor: Reactor) -> None:
         self.writer_copy: str | None = None
         """The copy of the database that this process has last known as the writer."""
-        self._fence = fence
+        self._store = fence.store
         self._journal = fence.store.journal
         self._objects = fence.objects
+        self._signs = WriterSigns(self._journal, self._objects, "store")
         self._reactor = reactor
-        self._examined_position: str | None = None
-        """The position from which the database was found unable to go on by itself."""
+        self._examined: JournalRecord | None = None
+        """The record with which the database was found unable to go on by itself."""
 
-    async def continue_if_harmless(self, record: JournalRecord) -> bool:
-        """Take the journal over if the database lacks only a few segments with mail, and no other one is in use."""
-        lost = await self._list_lost_segments(record)
-        # If the writer was exchanged under this very process, the signs of life are its own.
-        has_failed_over = self.writer_copy not in (None, record.copy_name)
-        if not lost:
+    async def continue_if_possible(self, record: JournalRecord) -> bool:
+        """Remove the reason for which a database waits, if that is safe. Returns whether it should be checked again."""
+        if record == self._examined or record.has_seen_rival or record.place_hold is not None:
             return False
-        if not has_failed_over and await self._has_rival():
-            self._examined_position = record.position
+        record, result = await compare_with_store(self._store, self._objects, record)
+        if result.relation not in (HistoryRelation.BEHIND, HistoryRelation.IN_USE):
+            self._examined = record
             return False
-        async with hold_lease(
-            self._fence.store.leases, "restore", seconds=_LEASE_SECONDS, clock=self._reactor
-        ) as lease:
-            if lease is None or await self._journal.read_record() != record:
+        if await self._has_rival(record):
+            return False
+        await self._signs.adopt_signs()
+        record, result = await compare_with_store(self._store, self._objects, record)
+        if result.relation is not HistoryRelation.BEHIND:
+            return result.relation is HistoryRelation.SAME
+        async with hold_lease(self._store.leases, "restore", seconds=_LEASE_SECONDS, clock=self._reactor) as lease:
+            if lease is None or record.is_unfinished or await self._journal.read_record() != record:
                 return False
-            known = await self._journal.read_known_uids(is_recorded=False)
-            await self._journal.save_unmerged_state(UnmergedState(str(lost[0]), known, is_reviewed=True))
-            await self._journal.begin_epoch()
-            await self._journal.take_over(lost[0].number)
+            if not await self._catch_up(record):
+                self._examined = record
+                return False
+        # Their caches have the former rows.
+        settings = await pin_primary(self._store.pool.settings, self._reactor)
+        await aio.run_in_own_thread(self._reactor, disconnect_servers, settings)
+        return True
+
+    async def _has_rival(self, record: JournalRecord) -> bool:
+        """Return whether another database is in use. That is recorded, because a later stop may be only a restart."""
+        if self.writer_copy not in (None, record.copy_name):
+            # The writer was exchanged under this very process, so the signs of life are its own.
+            return False
+        # A database that was replaced while it ran does not take the journal back.
+        has_rival = self.writer_copy is not None and await self._signs.has_foreign_sign()
+        if not has_rival:
+            first = await read_newest_sign(self._objects)
+            is_alive = await is_writer_alive(self._objects, self._reactor)
+            has_rival = is_alive or await read_newest_sign(self._objects) != first
+        if has_rival:
+            await self._journal.record_rival()
+        return has_rival
+
+    async def _catch_up(self, record: JournalRecord) -> bool:
+        """Make a database that is behind the writer, and return whether that was possible."""
+        if not (lost := await self._list_lost_segments(record)):
+            return False
+        try:
+            await self._replay_segments(record, lost)
+        except Corrupt as error:
+            log.error("the journal cannot be read: {why}", event="records-unreadable", why=error)
+            return False
+        except HistoriesParted as error:
+            log.warn("the journal cannot be replayed: {why}", event="journal-not-replayed", why=error)
+            return await self._continue_without(lost)
+        log.info(
+            "the database was behind, and has replayed {count} segments", event="journal-replayed", count=len(lost)
+        )
+        return True
+
+    async def _list_lost_segments(self, record: JournalRecord) -> list[SegmentName]:
+        """Return the segments that lead from the database to the newest one; none if the chain is broken."""
+        listing = await list_journal(self._objects, first=find_first_number(record))
+        lost: list[SegmentName] = []
+        for segment in listing.iterate_back(listing.head.position) if listing.head else ():
+            lost.append(segment)
+            if str(segment.after) == record.position:
+                return lost[::-1]
+        return []
+
+    async def _replay_segments(self, record: JournalRecord, lost: Sequence[SegmentName]) -> None:
+        run = partial(aio.run_in_own_thread, self._reactor)
+        secret_key = derive_secret_key(await self._store.accounts.read_salt_key())
+        settings = await pin_primary(self._store.pool.settings, self._reactor)
+        reader = JournalReader(self._objects, self._reactor, secret_key)
+        catch_up = await aio.run_in_own_thread(self._reactor, JournalCatchUp, settings, secret_key)
+        try:
+            async for header, blocks in reader.iterate_entries(segment.key for segment in lost):
+                await run(catch_up.write_blocks, header, blocks)
+            await run(catch_up.commit, record.position, lost[-1])
+        finally:
+            await run(catch_up.close)
+
+    async def _continue_without(self, lost: Sequence[SegmentName]) -> bool:
+        """Take the journal over if a few segments have only mail, and return whether they do."""
+        if len(lost) > _LOST_SEGMENTS_MAX:
+            return False
+        for segment in lost:
+            header, _ = await JournalReader(self._objects, self._reactor).read_entry(segment.key)
+            if not _MAIL_TABLES.issuperset(header.columns.keys() - header.minor_tables):
+                return False
+        head = lost[-1].position
+        known = await self._journal.read_known_uids(is_recorded=False)
+        await self._journal.save_unmerged_state(UnmergedState(str(head), known, is_reviewed=True))
+        await self._journal.begin_epoch()
+        await self._journal.take_over(head.number)
         log.warn(
             "the database lacks {count} segments, but no change of an account, address or right, and goes on:"
             " `sora-admin import-s3` brings in their mail",
@@ -64,33 +155,3 @@ class FailOver:
             count=len(lost),
         )
         return True
-
-    async def _has_rival(self) -> bool:
-        """Return whether another database is or was in use. A restart of its server must not let this one take over."""
-        if await self._journal.has_seen_rival():
-            return True
-        if is_alive := await fences.is_writer_alive(self._objects, self._reactor, lambda _: None):
-            await self._journal.record_rival()
-        return is_alive
-
-    async def _list_lost_segments(self, record: JournalRecord) -> list[JournalPosition]:
-        """Return the segments that the database lacks, newest first; none unless it lacks only a little mail."""
-        if record.position is None or record.position == self._examined_position:
-            return []
-        listing, reader = await list_journal(self._objects), JournalReader(self._objects, self._reactor)
-        lost: list[JournalPosition] = []
-        for segment in listing.iterate_back(listing.head.position) if listing.head else ():
-            if str(segment.position) in (record.position, *record.attempts):
-                return lost
-            if segment.after is None or len(lost) == _LOST_SEGMENTS_MAX:
-                break
-            try:
-                changes = (await reader.read_entry(segment.key))[0].access_changes
-            except Corrupt as error:
-                log.error("the journal cannot be read: {why}", event="records-unreadable", why=error)
-                break
-            if changes is None or not await self._journal.has_all_notes(changes):
-                break
-            lost.append(segment.position)
-        self._examined_position = record.position
-        return []

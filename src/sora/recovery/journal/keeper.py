@@ -12,6 +12,8 @@ from sora import aio
 from sora.aio import Reactor
 from sora.core.errors import Busy, SoraError
 from sora.jobs.worker import BackgroundWorker
+from sora.recovery.database import pin_primary
+from sora.recovery.journal.snapshots import shrink_notes
 from sora.recovery.journal.writer import JournalWriter
 from sora.recovery.states import Activity, find_state, is_allowed
 from sora.storage.held_lease import hold_lease
@@ -22,9 +24,10 @@ log = Logger()
 INTERVAL_MAX: Final = 5.0
 """Seconds between two segments. With the time to store one, the journal is at most ten seconds behind."""
 ROUNDS_IN_PERIOD: Final = 4
-"""A writer gives a sign of life in every fourth round."""
+"""A busy writer gives a sign of life in every fourth round."""
 _BASE_AGE_MIN: Final = 3_600.0
 _BASE_LEASE_SECONDS: Final = 20.0
+_NOTES_SIZE_MAX: Final = 4_194_304
 _STOP_TIME_MAX: Final = 3.0
 
 
@@ -40,9 +43,11 @@ class JournalKeeper(BackgroundWorker):
         self.on_segment: Callable[[], None] = lambda: None
         """Called after a segment or a base was stored."""
         self._store = store
+        self._reactor = reactor
         self._writer = writer
         self._keep = keep
         self._base: Deferred[None] | None = None
+        """The work that runs beside the segments: a base, or else the shrinking of the notes."""
         self._base_failures = 0
         self._next_base_check = 0.0
         self._has_written = False
@@ -52,6 +57,9 @@ class JournalKeeper(BackgroundWorker):
         journal = self._store.journal
         record = await journal.read_record()
         if not is_allowed(find_state(record), Activity.WRITE_JOURNAL):
+            return False
+        if record.has_later_schema:
+            # `WriterWatch` reports that.
             return False
         if self._has_written and record.position is not None and not await journal.has_notes():
             self._writer.close()
@@ -71,7 +79,15 @@ class JournalKeeper(BackgroundWorker):
             if await journal.is_base_due(age_min=_BASE_AGE_MIN, age_max=self._keep):
                 self._base = aio.start(self._write_base())
                 self._base.addBoth(self._finish_base)
+            elif await journal.measure_notes() > _NOTES_SIZE_MAX:
+                self._base = aio.start(self._shrink_notes())
+                self._base.addBoth(self._finish_base)
         return False
+
+    async def _shrink_notes(self) -> None:
+        """Give back the pages that an outage has left empty, because each segment reads them all."""
+        settings = await pin_primary(self._store.pool.settings, self._reactor)
+        await aio.run_in_own_thread(self._reactor, shrink_notes, settings)
 
     async def _write_base(self) -> None:
         leases = self._store.leases
@@ -98,9 +114,8 @@ class JournalKeeper(BackgroundWorker):
     async def _write_last_segment(self, stopped: "Deferred[None]") -> None:
         async def write() -> None:
             journal = self._store.journal
-            if (
-                is_allowed(find_state(await journal.read_record()), Activity.WRITE_JOURNAL)
-                and await journal.has_notes()
+            if is_allowed(find_state(await journal.read_record()), Activity.WRITE_JOURNAL) and await journal.has_notes(
+                with_minor=True
             ):
                 await self._writer.write_segment(is_last=True)
             if self._base is not None:

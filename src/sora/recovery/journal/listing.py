@@ -107,6 +107,23 @@ async def list_journal(objects: ObjectStore, *, first: int = 0) -> JournalListin
     return JournalListing({one.position: one for one in segments}, bases)
 
 
+async def list_segment_page(objects: ObjectStore, first: int) -> list[SegmentName]:
+    """List the first segments from a number on, with one request. Raises `ObjectStoreUnavailable`."""
+    page = await objects.list_keys(prefix=names.LOG_PREFIX, after=names.make_number_prefix(names.LOG_PREFIX, first))
+    return [segment for key, _, _ in page if (segment := names.parse_segment_key(key)) is not None]
+
+
+async def find_newest_segment(objects: ObjectStore, first: int | None = None) -> SegmentName | None:
+    """Return the newest segment from the number `first`, or else from the newest base on."""
+    if first is None:
+        first = max((position.number for position in await list_bases(objects)), default=0)
+    newest = None
+    after = names.make_number_prefix(names.LOG_PREFIX, first)
+    async for page in iterate_object_pages(objects, names.LOG_PREFIX, after=after):
+        newest = next(filter(None, (names.parse_segment_key(key) for key, _, _ in reversed(page))), newest)
+    return newest
+
+
 async def delete_entries(
     objects: ObjectStore, *, below: float, is_kept: Callable[[str, int], bool] | None = None
 ) -> None:

@@ -4,11 +4,13 @@
     journal/bases/NUMBER-TOKEN_MOMENT        a base, which the segments after that position continue
     journal/parts/NUMBER-RANDOM              further rows of a large segment or base, which names its parts
     journal/keys/ID-WRAPPER                  the key of the secret rows, encrypted with a key of the operator
-    journal/alive                            the writer's sign of life; it is overwritten
+    journal/signs/COUNTDOWN_PERIOD           a sign of life of the writer (`signs.py`)
+    journal/alive                            the sign of life of the previous release
     journal/owner                            the claim to a place of backups (`backup/ownership.py`)
+    journal/claims/NUMBER                    a later claim, if the store refuses to overwrite that one
 
 Numbers rise across all timelines. Each has a slash before its last three digits, so that directories stay small.
-Moments are milliseconds since 1970. They serve only to choose a point by `--at`, and to let old points expire.
+Moments are milliseconds since 1970, and never fall. They serve only for `--at`, and to let old points expire.
 """
 
 import re
@@ -22,6 +24,8 @@ LOG_PREFIX: Final = f"{JOURNAL_PREFIX}log/"
 BASES_PREFIX: Final = f"{JOURNAL_PREFIX}bases/"
 PARTS_PREFIX: Final = f"{JOURNAL_PREFIX}parts/"
 KEYS_PREFIX: Final = f"{JOURNAL_PREFIX}keys/"
+SIGNS_PREFIX: Final = f"{JOURNAL_PREFIX}signs/"
+CLAIMS_PREFIX: Final = f"{JOURNAL_PREFIX}claims/"
 ALIVE_KEY: Final = f"{JOURNAL_PREFIX}alive"
 OWNER_KEY: Final = f"{JOURNAL_PREFIX}owner"
 

@@ -97,6 +97,13 @@ class JournalReader:
         return await aio.run_in_thread(self.reactor, self.reactor.getThreadPool(), function, *arguments)
 
 
+def select_last_rows(table: RecordedTable, columns: str) -> str:
+    """Return the query for the last version of each row that a `JournalReplay` has collected."""
+    keys = ", ".join(table.key_names)
+    last_steps = f"SELECT {keys}, max(journal_step) FROM keys_of_{table.name} GROUP BY {keys}"
+    return f"SELECT {columns} FROM rows_of_{table.name} WHERE ({table.key_values}, journal_step) IN ({last_steps})"
+
+
 class JournalReplay:
     """Writes the blocks of a point into empty tables without triggers and references. Everything here blocks.
 
@@ -104,34 +111,41 @@ class JournalReplay:
     each row is written, however often it has changed.
     """
 
-    def __init__(self, cursor: Any, base: JournalHeader, secret_key: bytes | None) -> None:
-        """Without the `secret_key`, only the clear rows of secret tables are loaded."""
+    def __init__(self, cursor: Any, base: JournalHeader | None, secret_key: bytes | None) -> None:
+        """Without the `secret_key`, only the clear rows of secret tables are loaded.
+
+        Without a `base`, segments are only collected, for the present tables.
+        """
         self._cursor = cursor
-        self._base = self._header = base
+        self._key = None if base is None else base.key
         self._ring = None if secret_key is None else KeyRing([secret_key])
         cursor.execute(journal_tables.DESCRIBE_TABLES)
         self._tables = {table.name: table for table in journal_tables.read_recorded_tables(cursor.fetchall())}
-        self._changed: dict[str, RecordedTable] = {}
+        self.columns = journal_tables.list_columns(self._tables.values()) if base is None else base.columns
+        self.sequences = {} if base is None else base.sequences
+        self.changed_tables: dict[str, RecordedTable] = {}
         self._step = 0
 
     def write_blocks(self, header: JournalHeader, blocks: list[JournalBlock]) -> None:
         """Load the blocks of the next object. Raises `JournalDamaged`."""
-        if header.key != self._header.key:
-            self._header, self._step = header, self._step + 1
-            self._delete_expired_rows()
+        if header.key != self._key:
+            self._key = header.key
+            self._step += 1
+            self.sequences = header.sequences
+            self._delete_expired_rows(header)
             self._cursor.execute("SELECT set_config('sora.journal_step', %s, true)", (str(self._step),))
         for block in blocks:
-            if block.table not in self._tables or block.table not in self._base.columns:
+            if block.table not in self._tables or block.table not in self.columns:
                 raise JournalDamaged(header.key, f"has the unknown table {block.table!r}")
             if (data := self._open_block(block)) is not None:
                 target = self._choose_target(self._tables[block.table], block.kind)
                 rows = io.BytesIO(b"".join((content.COPY_HEADER, data, content.COPY_TRAILER)))
                 self._cursor.copy_expert(f"COPY {target} FROM STDIN (FORMAT binary)", rows, size=262_144)
 
-    def _delete_expired_rows(self) -> None:
+    def _delete_expired_rows(self, header: JournalHeader) -> None:
         for name in journal_tables.DAILY_TABLES:
-            if (oldest := self._header.expired.get(name)) is not None:
-                for table in (name, f"rows_of_{name}") if name in self._changed else (name,):
+            if (oldest := header.expired.get(name)) is not None:
+                for table in (name, f"rows_of_{name}") if name in self.changed_tables else (name,):
                     self._cursor.execute(f"DELETE FROM {table} WHERE at < %s", (oldest,))
 
     def _open_block(self, block: JournalBlock) -> bytes | None:
@@ -142,14 +156,14 @@ class JournalReplay:
         return None if self._ring is None else open_sealed_object(self._ring, SEALED_ROWS_NAME, block.data)
 
     def _list_columns(self, table: RecordedTable) -> str:
-        return ", ".join(map(quote_identifier, self._base.columns[table.name]))
+        return ", ".join(map(quote_identifier, self.columns[table.name]))
 
     def _choose_target(self, table: RecordedTable, kind: BlockKind) -> str:
         name = table.name
         if not self._step:
             return f"{name} ({self._list_columns(table)})"
-        if name not in self._changed:
-            self._changed[name] = table
+        if name not in self.changed_tables:
+            self.changed_tables[name] = table
             for prefix, query in (("keys", table.select_keys(name)), ("rows", f"SELECT * FROM {name}")):
                 self._cursor.execute(f"CREATE TEMP TABLE {prefix}_of_{name} ON COMMIT DROP AS {query} WITH NO DATA")
                 self._cursor.execute(f"ALTER TABLE {prefix}_of_{name} ADD {_STEP}")
@@ -160,16 +174,12 @@ class JournalReplay:
     def finish(self, point: JournalPoint, salt_key: bytes | None) -> None:
         """Apply the segments. Without its secrets, the database keeps `salt_key`, or gets a new one."""
         run = self._cursor.execute
-        for name, table in self._changed.items():
+        for name, table in self.changed_tables.items():
             keys, columns = ", ".join(table.key_names), self._list_columns(table)
             run(f"ANALYZE keys_of_{name}, rows_of_{name}")
             run(f"DELETE FROM {name} WHERE ({table.key_values}) IN (SELECT {keys} FROM keys_of_{name})")
-            last_steps = f"SELECT {keys}, max(journal_step) FROM keys_of_{name} GROUP BY {keys}"
-            run(
-                f"INSERT INTO {name} ({columns}) OVERRIDING SYSTEM VALUE SELECT {columns} FROM rows_of_{name}"
-                f" WHERE ({table.key_values}, journal_step) IN ({last_steps})"
-            )
-        for name, value in self._header.sequences.items():
+            run(f"INSERT INTO {name} ({columns}) OVERRIDING SYSTEM VALUE {select_last_rows(table, columns)}")
+        for name, value in self.sequences.items():
             run("SELECT setval(to_regclass(quote_ident(%s)), %s)", (name, value))
         if self._ring is None:
             run(_FORGET_SECRETS, {"salt_key": salt_key})

@@ -9,8 +9,9 @@ that the segment has, and a database that does not know it was set back.
 
 import os
 import socket
+import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from typing import Any, Final
 
 import attrs
@@ -27,22 +28,14 @@ from sora.recovery.journal.names import PARTS_PREFIX, BaseName, JournalPosition,
 from sora.recovery.journal.secret_keys import SEALED_ROWS_NAME, derive_secret_key, name_key
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.connection.statement import quote_identifier
-from sora.storage.postgres.maintenance.journal import NOTE_NAME
+from sora.storage.postgres.maintenance.journal import TRANSACTION_NAME
 from sora.storage.postgres.schema import journal_tables
 from sora.storage.postgres.schema.journal_tables import DAILY_TABLES, EVERYTHING, SECRET_TABLES, RecordedTable
 from sora.storage.postgres.schema.migrate import load_deltas
 from sora.storage.seal import KeyRing, seal_object
 
-_ACCESS_TABLES: Final = frozenset(
-    (
-        *("accounts", "addresses", "forwards", "holds", "move_marks", "administrators", "provider_links"),
-        *("grants", "groups", "group_members", "second_factor_domains", "passwordless_domains"),
-        *("masters", "api_keys", "second_factor_keys", "sending_rights", "linked_domains", "alias_domains"),
-    )
-)
-_CREDENTIAL_TABLES: Final = ("secrets", "second_factors")
-"""Each use changes their rows. Only a row that is gone takes access away."""
-_ACCESS_CHANGES_MAX: Final = 100
+_TRANSACTIONS_MAX: Final = 50_000
+_MOMENT_STEP: Final = 0.001
 _RECENT_ATTEMPTS: Final = 100
 """So many attempts are remembered although the object store lacks them, because they may still arrive."""
 
@@ -59,17 +52,20 @@ SELECT extract(epoch FROM now())::float8, (SELECT max(version) FROM schema_versi
        (SELECT max(version) FROM schema_functions), (SELECT encode(value, 'hex') FROM keys WHERE name = 'catalogue'),
        (SELECT value FROM keys WHERE name = 'scram salts'), coalesce((SELECT name FROM own_cell), ''),
        position, timeline, layout, coalesce(weight, 0), coalesce(cardinality(attempts) > 0, false),
-       ARRAY(SELECT DISTINCT relation FROM journal_notes)
+       ARRAY(SELECT DISTINCT relation FROM journal_notes), coalesce(moment, 0)
   FROM (SELECT) AS one LEFT JOIN journal_position ON true
 """
 _SEQUENCES: Final = """
 SELECT sequencename::text, last_value FROM pg_sequences WHERE schemaname = current_schema() AND last_value IS NOT NULL
 """
-_NAME_NOTES: Final = f"SELECT DISTINCT {NOTE_NAME} FROM journal_notes WHERE relation = ANY (%s) LIMIT %s"
+_DESCRIBE_NOTES: Final = f"""
+SELECT ARRAY(SELECT DISTINCT {TRANSACTION_NAME} FROM journal_notes WHERE noted_at IS NOT NULL ORDER BY 1 LIMIT %s),
+       ARRAY(SELECT relation FROM journal_notes GROUP BY 1 HAVING count(noted_at) = 0)
+"""
 _ADD_ATTEMPT: Final = """
 INSERT INTO journal_position DEFAULT VALUES ON CONFLICT DO NOTHING;
 UPDATE journal_position
-   SET number = number + 1,
+   SET number = number + 1, moment = %(moment)s,
        attempts = ARRAY(SELECT a FROM unnest(attempts) WITH ORDINALITY AS u (a, n)
                          WHERE n > cardinality(attempts) - %(recent)s OR a = ANY (%(stored)s::text[]) ORDER BY n)
                   || (number + 1 || '-' || %(token)s);
@@ -82,7 +78,7 @@ SELECT number FROM journal_position
 class _Snapshot:
     """The values of `_FACTS`, and the recorded tables."""
 
-    moment: float
+    now: float
     version: int
     functions_version: int
     database: str
@@ -94,6 +90,7 @@ class _Snapshot:
     weight: int
     has_attempts: bool
     noted: list[str]
+    last_moment: float
     tables: list[RecordedTable]
 
     @property
@@ -131,6 +128,26 @@ class BaseSnapshot:
     weight: int
 
 
+@attrs.define
+class RisingMoments:
+    """Chooses the moments of one writer, which never fall, whatever the clock of the database does."""
+
+    _last: float
+    _read_running_time: Callable[[], float] = time.monotonic
+    _offset: float | None = None
+    """The clock of the database minus the running time, at the first reading."""
+
+    def choose_moment(self, now: float, recorded: float) -> float:
+        """Return the next moment, given the clock of the database and the last moment that it has recorded."""
+        running_time = self._read_running_time()
+        if self._offset is None:
+            self._offset = now - running_time
+        last = max(self._last, recorded)
+        # While the clock is behind, the running time keeps `--at` from choosing a later state than it names.
+        self._last = now if now >= last else max(last + _MOMENT_STEP, self._offset + running_time)
+        return self._last
+
+
 class _BlockSink:
     """Collects the output of COPY statements in blocks, and stores a part whenever they are large enough."""
 
@@ -147,12 +164,11 @@ class _BlockSink:
         self._next_part = content.PART_SIZE
         self._is_first = True
 
-    def copy_rows(self, cursor: Any, kind: BlockKind, table: str, query: str) -> int:
-        """Add the rows of a query, and return their number."""
+    def copy_rows(self, cursor: Any, kind: BlockKind, table: str, query: str) -> None:
+        """Add the rows of a query."""
         self._title, self._is_first = (kind, table), True
         cursor.copy_expert(f"COPY ({query}) TO STDOUT (FORMAT binary)", self)
         self._end_block()
-        return int(cursor.rowcount)
 
     def write(self, row: bytes) -> None:
         """psycopg2 calls this with each row. The first one follows the header, and the trailer comes alone."""
@@ -181,8 +197,11 @@ class _BlockSink:
 class SnapshotReader:
     """One connection to the primary. Methods raise `BackupFailed`, temporary errors, and those of `store_part`."""
 
-    def __init__(self, settings: DatabaseSettings, store_part: Callable[[str, bytes], None]) -> None:
+    def __init__(
+        self, settings: DatabaseSettings, store_part: Callable[[str, bytes], None], moments: RisingMoments
+    ) -> None:
         self._settings = settings
+        self._moments = moments
         self._store_part = store_part
         self._connection: Any = None
         self._socket: socket.socket | None = None
@@ -233,11 +252,12 @@ class SnapshotReader:
             raise BackupFailed(f"the database is damaged: it lacks the table {', '.join(sorted(missing))}")
         return snapshot
 
-    def _copy_table(self, cursor: Any, sink: _BlockSink, table: RecordedTable, rows: str) -> int:
-        """Add the rows of a table, which are called `rows` in SQL, and return their number."""
+    def _copy_table(self, cursor: Any, sink: _BlockSink, table: RecordedTable, rows: str) -> None:
+        """Add the rows of a table, which are called `rows` in SQL."""
         query = f"SELECT {table.column_names} FROM {rows}"
         if (clear := SECRET_TABLES.get(table.name)) is None:
-            return sink.copy_rows(cursor, BlockKind.ROWS, table.name, query)
+            sink.copy_rows(cursor, BlockKind.ROWS, table.name, query)
+            return
         values = (
             f"({clear.replaced[name]})::{kind}" if name in clear.replaced else quote_identifier(name)
             for name, kind in table.columns
@@ -245,7 +265,7 @@ class SnapshotReader:
         sink.copy_rows(
             cursor, BlockKind.CLEAR, table.name, f"SELECT {', '.join(values)} FROM {rows} WHERE {clear.condition}"
         )
-        return sink.copy_rows(cursor, BlockKind.SEALED, table.name, query)
+        sink.copy_rows(cursor, BlockKind.SEALED, table.name, query)
 
     def _finish_entry(self, cursor: Any, sink: _BlockSink, key: str, **fields: Any) -> ReadEntry:
         cursor.execute(_SEQUENCES)
@@ -275,12 +295,14 @@ class SnapshotReader:
                 self._connection.rollback()
                 return None
             position = JournalPosition(0)
+            moment = self._moments.choose_moment(snapshot.now, snapshot.last_moment)
             cursor.execute(
-                _ADD_ATTEMPT, {"token": position.token, "recent": _RECENT_ATTEMPTS, "stored": stored_attempts}
+                _ADD_ATTEMPT,
+                {"token": position.token, "recent": _RECENT_ATTEMPTS, "stored": stored_attempts, "moment": moment},
             )
             position = attrs.evolve(position, number=cursor.fetchone()[0])
             after = None if snapshot.needs_timeline else JournalPosition.parse(snapshot.position or "")
-            name = SegmentName(position, after, snapshot.moment)
+            name = SegmentName(position, after, moment)
             sink = self._sink = _BlockSink(position.number, snapshot.secret_key, self._store_part)
             fields = {} if after is None else self._copy_noted_rows(cursor, sink)
             return name, self._finish_entry(cursor, sink, name.key, **fields)
@@ -288,26 +310,27 @@ class SnapshotReader:
     def _copy_noted_rows(self, cursor: Any, sink: _BlockSink) -> dict[str, Any]:
         """Add the noted keys and their rows, and return the fields of the header that describe them."""
         noted, expired = self._snapshot.noted, {}
-        access_tables = list(_ACCESS_TABLES)
         tables = [table for table in self._snapshot.tables if table.name in noted]
         for table in tables:
             keys = table.select_noted_keys()
-            key_count = sink.copy_rows(cursor, BlockKind.KEYS, table.name, keys)
+            sink.copy_rows(cursor, BlockKind.KEYS, table.name, keys)
             # `OFFSET 0` makes the planner look up each key, however small it believes the table to be.
             matches = f"({table.key_values}) = ({', '.join(f'k.{name}' for name in table.key_names)})"
             rows = (
                 f"(SELECT r.* FROM ({keys}) AS k, LATERAL (SELECT * FROM {table.name} WHERE {matches} OFFSET 0) AS r)"
             )
-            row_count = self._copy_table(cursor, sink, table, f"{rows} AS t")
-            if table.name in _CREDENTIAL_TABLES and row_count != key_count:
-                access_tables.append(table.name)
+            self._copy_table(cursor, sink, table, f"{rows} AS t")
         for name in (name for name in DAILY_TABLES if f"expired {name}" in noted):
             cursor.execute(f"SELECT coalesce(min(at), 'infinity')::text FROM {name}")
             (expired[name],) = cursor.fetchone()
-        cursor.execute(_NAME_NOTES, (access_tables, _ACCESS_CHANGES_MAX + 1))
-        changes = [name for (name,) in cursor.fetchall()]
-        access_changes = changes if len(changes) <= _ACCESS_CHANGES_MAX else None
-        return {"columns": _list_columns(tables), "expired": expired, "access_changes": access_changes}
+        cursor.execute(_DESCRIBE_NOTES, (_TRANSACTIONS_MAX,))
+        transactions, minor_tables = cursor.fetchone()
+        return {
+            "columns": journal_tables.list_columns(tables),
+            "expired": expired,
+            "transactions": transactions,
+            "minor_tables": minor_tables,
+        }
 
     # ------------------------------------------------------------ bases
 
@@ -328,7 +351,8 @@ class SnapshotReader:
             if position is None and (snapshot.needs_timeline or snapshot.has_attempts):
                 self._connection.rollback()
                 return None
-            name = BaseName(position or JournalPosition.parse(snapshot.position or ""), snapshot.moment)
+            moment = self._moments.choose_moment(snapshot.now, snapshot.last_moment)
+            name = BaseName(position or JournalPosition.parse(snapshot.position or ""), moment)
             return BaseSnapshot(name, snapshot.timeline or "", snapshot.weight)
 
     def read_base(self, name: BaseName, known: dict[str, dict[str, int]] | None = None) -> ReadEntry:
@@ -338,9 +362,17 @@ class SnapshotReader:
             sink = self._sink = _BlockSink(name.position.number, self._snapshot.secret_key, self._store_part)
             for table in tables:
                 self._copy_table(cursor, sink, table, table.name)
-            fields = {"columns": _list_columns(tables), "timeline": self._snapshot.timeline or "", "known": known}
+            fields = {
+                "columns": journal_tables.list_columns(tables),
+                "timeline": self._snapshot.timeline or "",
+                "known": known,
+            }
             return self._finish_entry(cursor, sink, name.key, **fields)
 
 
-def _list_columns(tables: list[RecordedTable]) -> dict[str, list[str]]:
-    return {table.name: [column for column, _ in table.columns] for table in tables}
+def shrink_notes(settings: DatabaseSettings) -> None:
+    """Cut the empty pages off the end of `journal_notes`, as far as no other session has to wait for that."""
+    # The next round tries again.
+    with suppress(psycopg2.OperationalError, BackupFailed), closing(connect_to_database(settings)) as connection:
+        connection.autocommit = True
+        connection.cursor().execute("VACUUM (TRUNCATE, SKIP_LOCKED) journal_notes")

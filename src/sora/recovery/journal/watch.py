@@ -15,12 +15,12 @@ from sora.core.errors import Busy, ObjectStoreUnavailable, SoraError
 from sora.core.events import EVERYONE_FEED_ID
 from sora.jobs.worker import BackgroundWorker
 from sora.observe import metrics
-from sora.recovery.journal import fence as fences
 from sora.recovery.journal.fail_over import FailOver
 from sora.recovery.journal.fence import JournalFence
 from sora.recovery.journal.keeper import INTERVAL_MAX, ROUNDS_IN_PERIOD, JournalKeeper
 from sora.recovery.journal.listing import expire_journal, list_journal
 from sora.recovery.journal.names import JournalPosition
+from sora.recovery.journal.signs import WriterSigns, count_promised_periods
 from sora.recovery.states import LAG_MAX, Activity, DatabaseState, explain_state, find_state, is_allowed
 from sora.storage.interfaces.journal import JournalRecord
 
@@ -55,6 +55,7 @@ class WriterWatch(BackgroundWorker):
         self._fence = fence
         self._journal = fence.store.journal
         self._objects = fence.objects
+        self._signs = WriterSigns(self._journal, self._objects, "store")
         self._keeper = keeper
         self._remove_labels = remove_labels
         self._keep = keep
@@ -71,26 +72,48 @@ class WriterWatch(BackgroundWorker):
         """Run one round. The writer asks the object store only when its sign of life is due."""
         record = await self._journal.read_record()
         await self._watch_lag(record)
-        is_writer = is_allowed(find_state(record), Activity.WRITE_JOURNAL)
-        if is_writer:
+        if not is_allowed(find_state(record), Activity.WRITE_JOURNAL):
+            record = await self._fence.check()
+            if record.hold is not None and not record.is_unfinished:
+                self._report_state(record)
+                if await self._fail_over.continue_if_possible(record):
+                    record = await self._fence.check()
+        self._report_state(record)
+        if not is_allowed(find_state(record), Activity.WRITE_JOURNAL):
+            return False
+        try:
+            return await self._work_as_writer(record)
+        except ObjectStoreUnavailable:
+            if not self._fence.needs_journal:
+                return False
+            # Only a job whose rounds fail one after the other counts as stuck.
+            await self._journal.request_sign_of_life()
+            raise
+
+    async def _work_as_writer(self, record: JournalRecord) -> bool:
+        """Give a sign of life and clean up, if that is due. Returns True if the database has been replaced."""
+        if self._fail_over.writer_copy != record.copy_name:
+            await self._journal.request_sign_of_life()
             self._fail_over.writer_copy = record.copy_name
         # Rounds are never quite on time.
         early = self._period - self._interval / 2
-        if is_writer and not await self._journal.claim_sign_of_life(early, writes_journal=self._keeper is not None):
+        idle_periods = await self._journal.claim_period(early, writes_journal=self._keeper is not None)
+        if idle_periods is None or not (period := self._period * count_promised_periods(idle_periods)):
+            return False
+        # A successor would have given signs, so an idle writer need not list the segments too.
+        if idle_periods and self._clock.seconds() < self._next_cleanup and await self._signs.renew_sign(period):
             return False
         record = await self._fence.check()
         self._report_state(record)
-        if record.hold is not None and not record.is_unfinished:
-            return await self._fail_over.continue_if_harmless(record)
-        if is_allowed(find_state(record), Activity.WRITE_JOURNAL):
-            try:
-                await fences.give_sign_of_life(self._objects, self._period)
-                await self._clean_up(record)
-            except ObjectStoreUnavailable:
-                if self._fence.needs_journal:
-                    # Only a job whose rounds fail one after the other counts as stuck.
-                    await self._journal.request_sign_of_life()
-                    raise
+        if not is_allowed(find_state(record), Activity.WRITE_JOURNAL):
+            return True
+        try:
+            await self._signs.give_sign(period)
+        except ObjectStoreUnavailable:
+            # A full bucket needs the clean-up most.
+            await self._clean_up(record)
+            raise
+        await self._clean_up(record)
         return False
 
     async def _watch_lag(self, record: JournalRecord) -> None:
@@ -112,6 +135,8 @@ class WriterWatch(BackgroundWorker):
             log.warn(
                 "this server is a rehearsal, and the mail that it takes is not kept", event="database-is-rehearsal"
             )
+        if text != self._reported_text and state is DatabaseState.WRITER and record.has_later_schema:
+            log.warn("this node writes no journal: {why}", event="journal-too-new", why=text)
         self._reported_text = text
 
     async def _clean_up(self, record: JournalRecord) -> None:
@@ -168,7 +193,7 @@ class WriterWatch(BackgroundWorker):
     async def _give_last_sign(self, stopped: "Deferred[None]") -> None:
         async def give() -> None:
             if is_allowed(find_state(await self._fence.check()), Activity.WRITE_JOURNAL):
-                await fences.give_sign_of_life(self._objects, 0.0)
+                await self._signs.give_sign(0.0)
                 await self._journal.request_sign_of_life()
 
         await stopped

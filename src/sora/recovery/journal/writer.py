@@ -11,11 +11,13 @@ from twisted.internet.threads import blockingCallFromThread
 from sora import aio
 from sora.aio import Reactor
 from sora.core.errors import Busy, DatabaseUnavailable, Temporary
+from sora.recovery.comparison import SegmentNotListed, find_first_number
 from sora.recovery.database import pin_primary
-from sora.recovery.journal.fence import JournalFence, SegmentNotListed
+from sora.recovery.journal.fence import JournalFence
+from sora.recovery.journal.listing import list_segment_page
 from sora.recovery.journal.names import JournalPosition, SegmentName
 from sora.recovery.journal.secret_keys import store_secret_key
-from sora.recovery.journal.snapshots import BaseSnapshot, ReadEntry, SnapshotReader
+from sora.recovery.journal.snapshots import BaseSnapshot, ReadEntry, RisingMoments, SnapshotReader
 from sora.recovery.states import Activity, explain_state, find_state, is_allowed
 from sora.storage.held_lease import hold_lease
 from sora.storage.interfaces.journal import JournalRecord
@@ -55,6 +57,7 @@ class JournalWriter:
         self._fence = JournalFence(store, objects)
         self._segment_reader: SnapshotReader | None = None
         self._stored_secret_key = b""
+        self._moments: RisingMoments | None = None
 
     def close(self) -> None:
         """Close the connection that reads segments. The next segment opens another."""
@@ -168,7 +171,12 @@ class JournalWriter:
             put: Callable[..., Any] = self._objects.put
             blockingCallFromThread(self._reactor, put, key, data)
 
-        return SnapshotReader(await pin_primary(self._store.pool.settings, self._reactor), store_part)
+        if self._moments is None:
+            # A restored database does not know the last moment of the writer that it has replaced.
+            first = find_first_number(await self._store.journal.read_record())
+            segments = await list_segment_page(self._objects, max(first - 1, 0))
+            self._moments = RisingMoments(max((one.moment for one in segments), default=0.0))
+        return SnapshotReader(await pin_primary(self._store.pool.settings, self._reactor), store_part, self._moments)
 
     async def _run(self, reader: SnapshotReader, method: Callable[..., T], *arguments: Any) -> T:
         """Run a method of a reader in a thread, and end its connection if no row arrives for too long."""

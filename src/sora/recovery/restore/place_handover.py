@@ -6,11 +6,12 @@ from typing import Final
 import attrs
 
 from sora.core.errors import Corrupt, SoraError
-from sora.recovery.backup.ownership import PlaceTaken, check_owner, claim_place, find_newest_segment
+from sora.recovery.backup.ownership import claim_place
+from sora.recovery.comparison import PLACE_IS_TAKEN, SAME, compare_with_place
 from sora.recovery.errors import BackupFailed
-from sora.recovery.journal.fence import is_writer_alive
-from sora.recovery.journal.listing import JournalListing, list_bases, list_journal
+from sora.recovery.journal.listing import JournalListing, find_newest_segment, list_bases, list_journal
 from sora.recovery.journal.replay import JournalReader
+from sora.recovery.journal.signs import is_writer_alive
 from sora.recovery.restore.host import RestoreHost
 from sora.recovery.restore.saved_states import ReadableBackup
 from sora.storage.interfaces.objects import ObjectStore
@@ -40,8 +41,8 @@ class PlaceHandover:
         """Return whether the object store lacks the newest segment in the place."""
         if not (bases := await list_bases(self._copies)):
             return False
-        _, key = await find_newest_segment(self._copies, max(bases).number)
-        return bool(key) and await self._stored.read_size(key) is None
+        newest = await find_newest_segment(self._copies, max(bases).number)
+        return newest is not None and await self._stored.read_size(newest.key) is None
 
     async def require_no_follower(self) -> None:
         """Refuse while the server of the backups still runs with another object store, as before a move."""
@@ -59,11 +60,9 @@ class PlaceHandover:
 
     async def find_parting(self, *, has_accounts: bool) -> float | None:
         """Return the moment after which another server has gone on from this host's database; None if none has."""
-        try:
-            await check_owner(self._stored, self._copies)
+        if (result := await compare_with_place(self._stored, self._copies)) == SAME:
             return None
-        except PlaceTaken as error:
-            has_same_token = error.has_same_token
+        has_same_token = result != PLACE_IS_TAKEN
         own = await list_journal(self._stored)
         if own.head is None or not await self._is_same_database(own):
             return None

@@ -23,10 +23,10 @@ from sora.recovery.catalogue.remains import (
 )
 from sora.recovery.errors import BackupFailed
 from sora.recovery.import_report import RebuildOptions, RebuildSite, RebuildTotals
-from sora.recovery.journal import fence
+from sora.recovery.journal import signs
 from sora.recovery.journal.fence import JournalFence
 from sora.recovery.journal.listing import JournalListing, list_journal
-from sora.recovery.journal.names import ALIVE_KEY, JournalPosition
+from sora.recovery.journal.names import JournalPosition
 from sora.recovery.journal.secret_keys import list_operator_keys
 from sora.recovery.journal.writer import JournalWriter
 from sora.recovery.restore.host import RestoreHost
@@ -76,7 +76,7 @@ async def require_no_writer(host: RestoreHost, objects: ObjectStore) -> None:
         host.tell(f"a server of this object store runs, or has not stopped cleanly: watching for {seconds:.0f} s")
 
     try:
-        is_alive = await fence.is_writer_alive(objects, host.reactor, tell)
+        is_alive = await signs.is_writer_alive(objects, host.reactor, tell)
     except SealingKeyMissing as error:
         raise SealingKeyMissing(f"{error}: the journal needs that key in `storage.sealing.keys`") from None
     if is_alive:
@@ -84,10 +84,10 @@ async def require_no_writer(host: RestoreHost, objects: ObjectStore) -> None:
             "a server with another database is using this object store, and the two would delete each other's mail."
             " Stop that server first, or try the restore safely with `sora-admin restore --rehearse`"
         )
-    if await objects.read_size(ALIVE_KEY) is None and await list_catalogue_names(objects):
+    if not (await signs.read_newest_sign(objects)).number and await list_catalogue_names(objects):
         host.tell("servers of earlier releases give no sign of life: if one still uses this object store, stop it now")
     # A repetition of the command need not watch again.
-    await fence.give_sign_of_life(objects, 0.0)
+    await signs.mark_writer_stopped(objects)
 
 
 def open_writer(host: RestoreHost, site: RebuildSite) -> JournalWriter:

@@ -15,7 +15,7 @@ class JournalRecord:
     is_checked: bool = True
     """False from a restart of PostgreSQL, a fail-over or a copy, until the next comparison with the journal."""
     hold: str | None = None
-    """Why the last comparison has made the database wait for the operator."""
+    """Why the last comparison with the object store has made the database wait for the operator."""
     is_unfinished: bool = False
     """Whether a restore or an import has begun, and has not ended."""
     is_rehearsal: bool = False
@@ -33,6 +33,21 @@ class JournalRecord:
     """Whether a node that writes the journal has run lately."""
     copy_name: str = ""
     """A text that changes with a restart of PostgreSQL, a fail-over or a copy."""
+    place_hold: str | None = None
+    """As `hold`, for the place of the backups."""
+    has_seen_rival: bool = False
+    """Whether another database was seen in use while this one had its present position."""
+    has_later_schema: bool = False
+    """Whether the schema is newer than this program."""
+
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether the object store has shown this copy of the database to be its writer."""
+        return self.is_checked and self.hold is None
+
+    def has_stored(self, position: str) -> bool:
+        """Return whether a position is that of the database's last segment, or of a later attempt."""
+        return position == self.position or position in self.attempts
 
     @property
     def has_begun(self) -> bool:

@@ -1,7 +1,7 @@
 """The interface of object stores, which hold bodies and packs by key."""
 
 from collections.abc import AsyncIterator, Iterable, Sequence
-from typing import TYPE_CHECKING, Final, Protocol, runtime_checkable
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, runtime_checkable
 
 from sora.core.errors import ObjectStoreUnavailable
 from sora.storage.packs import PackedBody, PackMember
@@ -16,6 +16,14 @@ class BucketFull(ObjectStoreUnavailable):
     """A bucket takes no more objects, because of its quota or its disks."""
 
     code = "Refused"
+
+
+class ArchivedObject(NamedTuple):
+    """An entry of a bucket's listing whose storage class allows no reading."""
+
+    key: str
+    size: int
+    modified_at: float
 
 
 class ObjectStore(Protocol):

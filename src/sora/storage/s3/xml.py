@@ -11,11 +11,14 @@ from xml.etree import ElementTree
 import attrs
 
 from sora.core.errors import ObjectStoreUnavailable
+from sora.storage.interfaces.objects import ArchivedObject
 
 ANSWER_MAX: Final = 8_388_608
 """Maximum octets of a response in XML."""
 
 _NAMESPACE: Final = re.compile(r"\A\{[^}]*\}")
+_ARCHIVE_CLASSES: Final = ("GLACIER", "DEEP_ARCHIVE")
+"""Objects of these classes must be restored before they can be read, unlike those of `GLACIER_IR`."""
 _ESCAPES: Final = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;", "\r": "&#13;"})
 
 
@@ -83,9 +86,11 @@ def parse_listing(body: bytes, prefix: str = "") -> ListingPage:
     for entry in root.iterfind("Contents"):
         key = _decode_key(entry.findtext("Key", ""), prefix, encoded=encoded)
         try:
-            objects.append((key, int(entry.findtext("Size", "0")), _parse_time(entry.findtext("LastModified", ""))))
+            listed = (key, int(entry.findtext("Size", "0")), _parse_time(entry.findtext("LastModified", "")))
         except ValueError as error:
             raise ObjectStoreUnavailable(f"the object store's listing is malformed: {error}") from error
+        is_archived = entry.findtext("StorageClass", "").strip() in _ARCHIVE_CLASSES
+        objects.append(ArchivedObject(*listed) if is_archived else listed)
     more = root.findtext("IsTruncated", "").strip().lower() == "true"
     return ListingPage(objects, more, root.findtext("NextContinuationToken", "") if more else "")
 

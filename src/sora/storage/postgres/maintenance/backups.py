@@ -22,7 +22,8 @@ SELECT moment, place, size FROM backups WHERE moment < now() + interval '1 day' 
 """)
 _PROGRESS: Final = SqlStatement("""
 SELECT place, position, complete_at,
-       coalesce(position = (SELECT position FROM journal_position), false) AND NOT EXISTS (SELECT FROM journal_notes),
+       coalesce(position = (SELECT position FROM journal_position), false)
+           AND NOT EXISTS (SELECT FROM journal_notes WHERE noted_at IS NOT NULL),
        visited_at, problem, lacking
   FROM backup_progress
 """)

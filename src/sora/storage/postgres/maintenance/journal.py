@@ -10,7 +10,7 @@ import json
 from collections.abc import Collection
 from contextlib import suppress
 from datetime import datetime
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 import attrs
 
@@ -20,6 +20,7 @@ from sora.core.events import EVERYONE_FEED_ID
 from sora.core.ids import AccountId, PermanentId
 from sora.storage.interfaces.journal import JournalRecord
 from sora.storage.postgres.connection.statement import SqlStatement
+from sora.storage.postgres.schema.migrate import load_deltas
 from sora.storage.postgres.sql_store import SqlStore
 
 UNFINISHED_KEY: Final = "catalogue restore"
@@ -38,12 +39,16 @@ _COPY_NAME: Final = """
 IS_CHECKED: Final = f"(SELECT checked_by = {_COPY_NAME} FROM journal_watch)"
 """The value of `JournalRecord.is_checked`; NULL if the database was never compared."""
 _IS_UNFINISHED: Final = f"EXISTS (SELECT FROM keys WHERE name = '{UNFINISHED_KEY}')"
-IS_WAITING: Final = f"({_IS_UNFINISHED} OR EXISTS (SELECT FROM journal_watch WHERE hold IS NOT NULL))"
+IS_WAITING: Final = (
+    f"({_IS_UNFINISHED} OR EXISTS (SELECT FROM journal_watch WHERE coalesce(hold, place_hold) IS NOT NULL))"
+)
 READ_RESTORED_MOMENT: Final = "SELECT coalesce((SELECT restored_moment FROM journal_watch), 0)"
 """The moment to which the database was last set back, in seconds since 1970; 0 if none is known."""
 
-NOTE_NAME: Final = "relation || ' ' || extract(epoch FROM noted_at)"
-"""The SQL for a name of a note, which is the same in every copy of the database that has its change."""
+TRANSACTION_NAME: Final = "(extract(epoch FROM noted_at) * 1000000)::bigint"
+"""The SQL for a name of a note's transaction, which is the same in every copy of the database that has its changes."""
+SignLocation = Literal["store", "place"]
+"""Where signs of life are given: in the object store, or in the place of the backups."""
 
 _ROWS: Final = "(SELECT) AS one LEFT JOIN journal_position ON true LEFT JOIN journal_watch ON true"
 _HAS_BASE: Final = "coalesce(base_timeline = timeline, false)"
@@ -51,7 +56,8 @@ _RECORD: Final = SqlStatement(f"""
 SELECT coalesce(checked_by = {_COPY_NAME}, false), hold, {_IS_UNFINISHED},
        EXISTS (SELECT FROM keys WHERE name = '{REHEARSAL_KEY}'),
        EXISTS (SELECT FROM unmerged_states WHERE NOT is_declined), position, coalesce(attempts, '{{}}'), taken_from,
-       {_HAS_BASE}, coalesce(visited_at > now() - interval '1 hour', false), {_COPY_NAME}
+       {_HAS_BASE}, coalesce(visited_at > now() - interval '1 hour', false), {_COPY_NAME}, place_hold,
+       coalesce(rival_position = coalesce(position, ''), false), (SELECT max(version) FROM schema_version) > %(version)s
   FROM {_ROWS}
 """)
 _LAG: Final = SqlStatement(f"""
@@ -63,10 +69,7 @@ _DISABLED_TRIGGERS: Final = """
 SELECT DISTINCT relname::text FROM pg_trigger JOIN pg_class AS c ON c.oid = tgrelid
  WHERE starts_with(tgname, 'journal_') AND tgenabled = 'D' AND relnamespace = current_schema()::regnamespace ORDER BY 1
 """
-_HAS_NOTES: Final = SqlStatement("SELECT EXISTS (SELECT FROM journal_notes)")
-_HAS_ALL_NOTES: Final = (
-    f"SELECT NOT EXISTS (SELECT unnest(%(names)s::text[]) EXCEPT SELECT {NOTE_NAME} FROM journal_notes)"
-)
+_HAS_NOTES: Final = SqlStatement("SELECT EXISTS (SELECT FROM journal_notes WHERE noted_at IS NOT NULL OR %(minor)s)")
 _IS_BASE_DUE: Final = SqlStatement(f"""
 SELECT NOT {_HAS_BASE} OR base_at > now() OR weight > base_weight AND now() - base_at > make_interval(secs =>
            CASE WHEN weight - base_weight > base_size THEN %(age_min)s::float8 ELSE %(age_max)s::float8 END)
@@ -84,16 +87,62 @@ UPDATE journal_watch SET checked_by = {_COPY_NAME}, hold = %(hold)s
 RETURNING CASE WHEN %(hold)s IS NOT NULL THEN {_ANNOUNCE} END
 """
 _FORGET_CHECK: Final = """
-UPDATE journal_watch SET checked_by = NULL
+UPDATE journal_watch SET checked_by = NULL, place_checked_by = NULL, skipped_by = NULL
  WHERE greatest(alive_at, visited_at) < now() - make_interval(secs => %(pause)s)
 """
-_CLAIM_SIGN_OF_LIFE: Final = SqlStatement("""
+_CLAIM_PERIOD: Final = SqlStatement("""
 INSERT INTO journal_watch AS w (alive_at, visited_at) VALUES (now(), CASE WHEN %(writes)s::boolean THEN now() END)
-    ON CONFLICT (is_single) DO UPDATE SET alive_at = now(), visited_at = coalesce(excluded.visited_at, w.visited_at)
+    ON CONFLICT (is_single) DO UPDATE SET alive_at = now(), visited_at = coalesce(excluded.visited_at, w.visited_at),
+       idle_position = (SELECT position FROM journal_position),
+       idle_periods = CASE WHEN w.alive_at IS NULL
+                             OR w.idle_position IS DISTINCT FROM (SELECT position FROM journal_position)
+                           THEN 0 ELSE w.idle_periods + 1 END
  WHERE NOT coalesce(w.alive_at BETWEEN now() - make_interval(secs => %(period)s) AND now(), false)
     OR %(writes)s AND NOT coalesce(w.visited_at > now() - interval '5 minutes', false)
-RETURNING set_config('synchronous_commit', 'off', true)
+RETURNING idle_periods, set_config('synchronous_commit', 'off', true)
 """)
+# A process that does not know its site raises no doubt, and ends none.
+_READ_SIGNS: Final = """
+SELECT {location}_sign, cardinality({location}_sites) = 0 OR coalesce(%(site)s = ANY ({location}_sites), hold IS NULL)
+  FROM journal_watch
+"""
+# The number must survive a crash, and must not wait for a standby. Only the last hundred sites are kept.
+_RECORD_SIGN: Final = """
+UPDATE journal_watch
+   SET {location}_sign = greatest({location}_sign, %(number)s) + %(step)s,
+       {location}_sites = (array_remove(ARRAY[%(site)s::text], NULL) || array_remove({location}_sites, %(site)s))[:100]
+RETURNING {location}_sign, set_config('synchronous_commit', 'local', true)
+"""
+# Without a hold, the signs were those of another node of this database.
+_RECORD_RIVAL: Final = """
+UPDATE journal_watch SET rival_position = coalesce((SELECT position FROM journal_position), '') WHERE hold IS NOT NULL
+"""
+_IS_PLACE_CHECKED: Final = SqlStatement(f"""
+SELECT place = %(place)s AND (place_checked_by = {_COPY_NAME} OR place_hold IS NOT NULL) FROM {_ROWS}
+""")
+_RECORD_PLACE_CHECK: Final = f"""
+UPDATE journal_watch SET place = %(place)s, place_checked_by = {_COPY_NAME}, place_hold = %(hold)s,
+       skipped_by = CASE WHEN %(hold)s IS NOT NULL THEN skipped_by END
+RETURNING CASE WHEN %(hold)s IS NOT NULL THEN {_ANNOUNCE} END
+"""
+_FORGET_PLACE_CHECK: Final = """
+UPDATE journal_watch SET place = NULL, place_hold = NULL WHERE place_hold IS NOT NULL AND place <> %(kept)s
+"""
+# The lost history may have begun epochs itself, and so may an earlier start from the same snapshot. So one more is
+# skipped whenever the time since the last round of a node doubles.
+_SKIP_UNKNOWN_EPOCHS: Final = f"""
+DO $$
+DECLARE
+    pause numeric;
+BEGIN
+    UPDATE journal_watch SET skipped_by = {_COPY_NAME} WHERE skipped_by IS DISTINCT FROM {_COPY_NAME}
+    RETURNING greatest(abs(extract(epoch FROM now() - visited_at)), 4) INTO pause;
+    FOR turn IN 1 .. coalesce(log(2, pause), 0) LOOP
+        DELETE FROM unbroken;
+        PERFORM begin_epoch_if_needed();
+    END LOOP;
+END $$
+"""
 _CONFIRM: Final = SqlStatement("""
 WITH confirmed AS (
     UPDATE journal_position
@@ -131,7 +180,7 @@ UPDATE journal_position
    SET position = NULL, timeline = NULL, attempts = '{{}}', taken_from = greatest(number, %(number)s),
        number = greatest(number, %(number)s);
 {_ADD_WATCH};
-UPDATE journal_watch SET hold = NULL, checked_by = {_COPY_NAME}, alive_at = NULL,
+UPDATE journal_watch SET hold = NULL, rival_position = NULL, checked_by = {_COPY_NAME}, alive_at = NULL,
        restored_moment = coalesce(%(moment)s, restored_moment);
 DELETE FROM keys WHERE name = '{UNFINISHED_KEY}'
 """
@@ -139,7 +188,7 @@ _BEGIN_RESTORE: Final = f"""
 INSERT INTO keys (name, value) VALUES ('{UNFINISHED_KEY}', '') ON CONFLICT DO NOTHING RETURNING {_ANNOUNCE}
 """
 _LOADED_MOMENT: Final = f"SELECT (SELECT convert_from(value, 'UTF8') FROM keys WHERE name = '{UNFINISHED_KEY}')"
-_BEGIN_EPOCH: Final = "DELETE FROM unbroken; SELECT begin_epoch_if_needed()"
+BEGIN_EPOCH: Final = f"DELETE FROM unbroken; SELECT begin_epoch_if_needed(); {_REQUEST_CELL_COMPARISON}"
 
 # A message that is not in the journal yet may have a UID that another database has given to another message.
 _READ_KNOWN_UIDS: Final = """
@@ -215,10 +264,12 @@ class PostgresJournal(SqlStore):
 
     is_rehearsal: bool | None = None
     """Whether this process has opened the object store for a rehearsal; None if it does not matter."""
+    site: str | None = None
+    """Where this process finds the database (`name_site`); None if it does not know."""
 
     @returns_deferred
     async def read_record(self) -> JournalRecord:
-        [row] = await self._database.fetch(_RECORD)
+        [row] = await self._database.fetch(_RECORD, {"version": load_deltas()[-1].version})
         values = dict(zip(attrs.fields_dict(JournalRecord), row, strict=True))
         if self.is_rehearsal not in (None, values["is_rehearsal"]):
             # A restore has replaced the database under this process, whose object store is now the wrong one.
@@ -251,23 +302,32 @@ class PostgresJournal(SqlStore):
 
     async def record_rival(self) -> None:
         """Record that another database was seen in use while this one had its present position."""
-        await self._change("UPDATE journal_watch SET rival_position = (SELECT position FROM journal_position)")
+        await self._change(_RECORD_RIVAL)
 
-    async def has_seen_rival(self) -> bool:
-        """Return whether `record_rival` was called at the present position."""
-        return bool(await self._read_value(f"SELECT rival_position = position FROM {_ROWS}"))
+    async def claim_period(self, period: float, *, writes_journal: bool) -> int | None:
+        """Return to one caller in each `period` of seconds how many periods have had no segment; None to others."""
+        values = {"period": float(period), "writes": writes_journal}
+        rows = await self._database.change(_CLAIM_PERIOD, values, mailboxes=())
+        return int(rows[0][0]) if rows else None
 
-    async def claim_sign_of_life(self, period: float, *, writes_journal: bool) -> bool:
-        """Return True to one caller in each `period` of seconds."""
-        return await self._change(_CLAIM_SIGN_OF_LIFE, period=float(period), writes=writes_journal)
+    async def read_signs(self, location: SignLocation) -> tuple[int, bool]:
+        """Return the number of the last known sign of life, and whether the database has given signs at this site."""
+        rows = await self._database.fetch(_READ_SIGNS.format(location=location), {"site": self.site})
+        return (rows[0][0], rows[0][1]) if rows else (0, True)
+
+    async def record_sign(self, location: SignLocation, number: int, *, step: int) -> int:
+        """Record the signs up to a number as known, and `step` further ones. Returns the number of the last."""
+        statement = f"{_ADD_WATCH}; {_RECORD_SIGN.format(location=location)}"
+        rows = await self._database.change(statement, {"number": number, "step": step, "site": self.site}, mailboxes=())
+        return int(rows[0][0])
 
     async def request_sign_of_life(self) -> None:
-        """Let the next `claim_sign_of_life` succeed."""
+        """Let the next `claim_period` return 0."""
         await self._change(f"{_WITHOUT_WAITING}; UPDATE journal_watch SET alive_at = NULL")
 
-    async def has_notes(self) -> bool:
+    async def has_notes(self, *, with_minor: bool = False) -> bool:
         """Return whether rows have changed since the last segment."""
-        return bool(await self._read_value(_HAS_NOTES))
+        return bool(await self._read_value(_HAS_NOTES, minor=with_minor))
 
     async def has_staged_bodies(self) -> bool:
         """Return whether bodies wait for their upload. A segment would contain them."""
@@ -277,9 +337,9 @@ class PostgresJournal(SqlStore):
     async def list_disabled_triggers(self) -> list[str]:
         return [table for (table,) in await self._database.fetch(_DISABLED_TRIGGERS)]
 
-    async def has_all_notes(self, names: Collection[str]) -> bool:
-        """Return whether the database has the changes with some names of `NOTE_NAME`, and no segment of them yet."""
-        return bool(await self._read_value(_HAS_ALL_NOTES, names=list(names)))
+    async def measure_notes(self) -> int:
+        """Return the octets that a scan of the notes reads."""
+        return int(await self._read_value("SELECT pg_relation_size('journal_notes')"))
 
     async def confirm_segment(self, position: str, *, layout: str, weight: int, is_start: bool) -> bool:
         """Record that a segment is stored, and delete its notes. Returns False if a later attempt has replaced it."""
@@ -316,6 +376,24 @@ class PostgresJournal(SqlStore):
         await self._change(_DISCARD_NOTES)
         return True
 
+    # ------------------------------------------------------------ the place of the backups
+
+    async def is_place_checked(self, place: str) -> bool:
+        """Return whether this copy of the database was compared with a place, or waits because of it."""
+        return bool(await self._read_value(_IS_PLACE_CHECKED, place=place))
+
+    async def record_place_check(self, place: str, hold: str | None) -> None:
+        """Record the result of the comparison with a place."""
+        await self._change(f"{_WITHOUT_WAITING}; {_ADD_WATCH}; {_RECORD_PLACE_CHECK}", place=place, hold=hold)
+
+    async def forget_place_check(self, *, kept: str = "") -> None:
+        """End the waiting because of a place, unless that is the `kept` one."""
+        await self._change(f"{_WITHOUT_WAITING}; {_FORGET_PLACE_CHECK}", kept=kept)
+
+    async def skip_unknown_epochs(self) -> None:
+        """Skip the numbers that a history after a snapshot may have used. Only the first of all nodes does that."""
+        await self._change(_SKIP_UNKNOWN_EPOCHS)
+
     # ------------------------------------------------------------ restores
 
     async def begin_restore(self) -> None:
@@ -329,7 +407,7 @@ class PostgresJournal(SqlStore):
 
     async def begin_epoch(self) -> None:
         """Skip the UIDs, modseqs and ids that clients may know from another copy of the database."""
-        await self._change(f"{_BEGIN_EPOCH}; {_REQUEST_CELL_COMPARISON}")
+        await self._change(BEGIN_EPOCH)
 
     async def take_over(self, number: int, *, moment: float | None = None) -> None:
         """End a restore to a `moment`, and let the next segment begin a timeline after the segment `number`."""

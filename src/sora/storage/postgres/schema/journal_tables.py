@@ -33,6 +33,8 @@ LEFT_OUT: Final = frozenset(
 RECORDED: Final = frozenset({table.name for table in MOVED_TABLES}.union(BODY_TABLES, LOCAL_TABLES) - LEFT_OUT)
 LEFT_OUT_COLUMNS: Final = {"domain_quotas": "counted_at"}
 """Columns that a job changes regularly, so that an idle server would store segments."""
+_MINOR_COLUMNS: Final = {"secrets": "last_used"}
+"""Columns whose change starts no segment, but waits for the next one."""
 DAILY_TABLES: Final = ("deliveries", "audit_events")
 """`keep_days` drops their old partitions, which fires no trigger. It writes a note named `expired TABLE` instead."""
 EVERYTHING: Final = "*"
@@ -152,7 +154,7 @@ class RecordedTable:
             keys = f"jsonb_to_recordset(n.others) AS k ({', '.join(typed)})"
         return f"SELECT DISTINCT k.* FROM journal_notes AS n, {keys} WHERE n.relation = '{self.name}' AND {condition}"
 
-    def insert_note(self, sources: Iterable[str]) -> str:
+    def insert_note(self, sources: Iterable[str], noted_at: str = "now()") -> str:
         """Return the statement that notes the keys of all rows in some tables, if there are any."""
         keys = f"({' UNION ALL '.join(map(self.select_keys, sources))}) AS k"
         columns, values = "others", f"(SELECT jsonb_agg(k) FROM {keys})"
@@ -161,8 +163,8 @@ class RecordedTable:
             columns = ", ".join(self.key_names)
             values = ", ".join(f"ARRAY(SELECT {name} FROM {keys})" for name in self.key_names)
         return (
-            f"INSERT INTO journal_notes (relation, {columns})"
-            f" SELECT '{self.name}', {values} WHERE EXISTS (SELECT FROM {keys})"
+            f"INSERT INTO journal_notes (relation, noted_at, {columns})"
+            f" SELECT '{self.name}', {noted_at}, {values} WHERE EXISTS (SELECT FROM {keys})"
         )
 
     def insert_row_note(self, sides: Sequence[str]) -> str:
@@ -185,6 +187,17 @@ def read_recorded_tables(rows: Iterable[Sequence[Any]]) -> list[RecordedTable]:
     ]
 
 
+def list_columns(tables: Iterable[RecordedTable]) -> dict[str, list[str]]:
+    """Return the names of the columns of each table."""
+    return {table.name: [column for column, _ in table.columns] for table in tables}
+
+
+def _choose_note_time(table: RecordedTable) -> str:
+    """Return the SQL for `noted_at` after an update of a table with a minor column."""
+    others = ", ".join(quote_identifier(name) for name, _ in table.columns if name != _MINOR_COLUMNS[table.name])
+    return f"CASE WHEN EXISTS (SELECT {others} FROM new_rows EXCEPT SELECT {others} FROM old_rows) THEN now() END"
+
+
 def _describe_triggers(table: RecordedTable) -> Iterator[tuple[str, str, str, str]]:
     """Yield the name, the event, the further clauses and the statement of each trigger of a table."""
     for event, sides in _TRANSITIONS.items():
@@ -200,7 +213,8 @@ def _describe_triggers(table: RecordedTable) -> Iterator[tuple[str, str, str, st
             rows = f"SELECT {table.column_names} FROM"
             sources = [f"({rows} {one} EXCEPT {rows} {other}) AS r" for one, other in (sources, sources[::-1])]
         transitions = " ".join(f"{side} TABLE AS {side}_rows" for side in sides)
-        yield event, event, f"REFERENCING {transitions}", table.insert_note(sources)
+        noted_at = _choose_note_time(table) if event == "update" and table.name in _MINOR_COLUMNS else "now()"
+        yield event, event, f"REFERENCING {transitions}", table.insert_note(sources, noted_at)
 
 
 def make_triggers_sql(tables: Iterable[RecordedTable]) -> str:

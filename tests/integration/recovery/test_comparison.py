@@ -1,0 +1,293 @@
+"""Every result of the comparison, and what a server does about it."""
+
+import shutil
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import attrs
+from twisted.internet import reactor
+from twisted.internet.defer import fail
+from twisted.logger import capturedLogs
+
+from sora.core.errors import ObjectStoreUnavailable, Temporary
+from sora.recovery import comparison
+from sora.recovery.backup.create import BackupRun, BackupSource
+from sora.recovery.backup.ownership import claim_place, identify_store
+from sora.recovery.backup.place_check import PlaceCheck
+from sora.recovery.comparison import HistoryComparison, compare_with_place, compare_with_store
+from sora.recovery.errors import BackupFailed
+from sora.recovery.journal import content, names, signs
+from sora.recovery.states import DatabaseState, explain_state
+from sora.storage.disk.object_store import DirectoryObjectStore
+from sora.storage.interfaces.objects import ArchivedObject
+from tests.integration.database import server
+from tests.integration.recovery.installation import RESTART_POSTGRESQL
+from tests.integration.recovery.test_following import FollowingCase
+from tests.long import long_test
+
+WRITER = DatabaseState.WRITER
+WAITING = DatabaseState.WAITING
+
+# What happens; the result; the state after the first rounds of a server.
+STORE_TABLE = [
+    ("restart", comparison.SAME, WRITER),
+    ("stop_cleanly move", comparison.SAME, WRITER),
+    ("let_other_run", comparison.SAME, WRITER),
+    ("move", comparison.STORE_IS_IN_USE, WRITER),
+    ("move let_original_run", comparison.STORE_IS_IN_USE, WAITING),
+    ("restart let_other_run", comparison.STORE_IS_IN_USE, WAITING),
+    ("set_database_back", comparison.STORE_IS_AHEAD, WRITER),
+    ("set_database_back let_other_run", comparison.STORE_IS_IN_USE, WAITING),
+    ("add_foreign_timeline", comparison.STORE_HAS_PARTED, WAITING),
+    ("add_later_version", comparison.STORE_IS_UNREADABLE, WAITING),
+    ("lose_segment", comparison.STORE_HAS_LOST_SEGMENTS, WRITER),
+    ("lose_segment restart", comparison.STORE_IS_OLDER, WAITING),
+    ("lose_database", comparison.DATABASE_IS_NEW, WAITING),
+    ("load_dump_of_earlier_release", comparison.CATALOGUE_IS_AHEAD, WAITING),
+]
+PLACE_TABLE = [
+    ("restart", comparison.SAME, WRITER),
+    ("move", comparison.PLACE_IS_IN_USE, WRITER),
+    ("move let_original_run", comparison.PLACE_IS_IN_USE, WAITING),
+    ("roll_host_back", comparison.PLACE_IS_AHEAD, WAITING),
+    ("roll_host_back store_segment", comparison.PLACE_HAS_PARTED, WAITING),
+    ("lose_claim restart", comparison.PLACE_IS_TAKEN, WAITING),
+    ("lose_claim", comparison.PLACE_IS_TAKEN, WRITER),
+]
+
+
+class ComparisonCase(FollowingCase):
+    """The events of the tables."""
+
+    signed: Any
+    """The store that is compared."""
+
+    async def restart(self) -> None:
+        self.sql(f"{RESTART_POSTGRESQL}, place_checked_by = 'an earlier start'")
+
+    async def stop_cleanly(self) -> None:
+        await signs.mark_writer_stopped(self.signed)
+
+    async def move(self) -> None:
+        await self.restart()
+        self.store.journal.site = "another host"
+
+    async def let_original_run(self) -> None:
+        self.watch_signs(is_alive=True, objects=self.signed)
+
+    async def let_other_run(self) -> None:
+        await self.give_foreign_sign(objects=self.signed)
+        await self.let_original_run()
+
+    async def store_segment(self) -> None:
+        await self.deliver("further")
+        await self.write_journal()
+
+    async def set_database_back(self) -> None:
+        copy = await self.copy_database()
+        await self.store_segment()
+        await self.use_database(copy)
+        self.store.journal.site = "this host"
+
+    async def add_foreign_timeline(self, **changes: Any) -> None:
+        key = (await self.list_journal()).head.key
+        header, _ = content.decode_entry(key, await self.objects.get(key))
+        header = attrs.evolve(header, key=names.SegmentName(names.JournalPosition(9), None, 1.0).key, **changes)
+        await self.objects.put(header.key, content.encode_entry(header, [], bytes(32)))
+
+    async def add_later_version(self) -> None:
+        await self.add_foreign_timeline(version=9_999)
+
+    async def lose_segment(self) -> None:
+        await self.store_segment()
+        await self.stored.delete([(await self.list_journal()).head.key])
+
+    async def load_dump_of_earlier_release(self) -> None:
+        await self.stored.delete(await self.list_keys(names.JOURNAL_PREFIX))
+        self.sql("""DELETE FROM journal_position; INSERT INTO keys VALUES ('catalogue state', '{"needs_review": 1}')""")
+
+    async def roll_host_back(self) -> None:
+        """Lose the message `advert`, which the place has."""
+        copy = await self.copy_database()
+        shutil.copytree(self.directory / "objects", self.directory / "snapshot")
+        await self.store.journal.begin_epoch()
+        self.lost_uid = await self.deliver("advert", is_uploaded=True)
+        await self.assert_state(WRITER)
+        await self.follow()
+        shutil.rmtree(self.directory / "objects")
+        (self.directory / "snapshot").rename(self.directory / "objects")
+        await self.use_database(copy)
+        await self.assert_state(WRITER)
+
+    async def lose_claim(self) -> None:
+        await identify_store(self.stored, anew=True)
+
+
+def add_rows(table: list[tuple[str, HistoryComparison, DatabaseState]]) -> Callable[[Any], Any]:
+    """Give a class one test for each row, which calls its `check_row` after the events."""
+
+    def make_test(events: str, *expected: Any) -> Callable[[Any], Awaitable[None]]:
+        async def test(self: Any) -> None:
+            for event in events.split():
+                await getattr(self, event)()
+            await self.check_row(*expected)
+
+        return test
+
+    def decorate(case: Any) -> Any:
+        for row in table:
+            setattr(case, f"test_{row[0].replace(' ', '_and_')}", make_test(*row))
+        return case
+
+    return decorate
+
+
+@long_test
+@add_rows(STORE_TABLE)
+class StoreComparisonTests(ComparisonCase):
+    async def fill_installation(self) -> None:
+        self.signed = self.objects
+        self.store.journal.site = "this host"
+        self.watch_signs(is_alive=False)
+        await self.run_watch()
+
+    async def check_row(self, expected: HistoryComparison, state: DatabaseState) -> None:
+        _, result = await compare_with_store(self.store, self.objects, await self.store.journal.read_record())
+        self.assertEqual(result, expected)
+        for _ in range(2):
+            await self.run_watch()
+        await self.assert_state(state)
+
+    def test_tables_have_every_result(self) -> None:
+        results = {value for value in vars(comparison).values() if isinstance(value, HistoryComparison)}
+        self.assertEqual({result for _, result, _ in STORE_TABLE + PLACE_TABLE}, results)
+
+    async def test_program_with_a_later_schema_says_why_it_writes_no_journal(self) -> None:
+        self.sql("UPDATE schema_version SET version = 9999 WHERE version = (SELECT max(version) FROM schema_version)")
+        with capturedLogs() as events:
+            await self.run_watch()
+        self.assertIn("journal-too-new", [event.get("event") for event in events])
+        self.assertIn("newer version", explain_state(await self.store.journal.read_record()))
+
+    async def test_later_journal_is_left_behind_by_the_command_that_the_advice_names(self) -> None:
+        await self.add_later_version()
+        await self.import_objects(accepts_missing_parts=True)
+        await self.assert_state(WRITER)
+        self.assert_mail("ann inbox old")
+
+    async def test_sign_that_cannot_be_stored_stops_no_restore(self) -> None:
+        put = DirectoryObjectStore.put
+
+        def refuse_signs(store: Any, key: str, data: bytes) -> Any:
+            return fail(ObjectStoreUnavailable()) if key.startswith(names.SIGNS_PREFIX) else put(store, key, data)
+
+        self.patch(DirectoryObjectStore, "put", refuse_signs)
+        await self.lose_database()
+        await self.restore()
+        await self.assert_state(WRITER)
+        self.assert_mail("ann inbox old")
+
+    async def test_writer_of_the_previous_release_is_seen_alive(self) -> None:
+        await self.objects.put(names.ALIVE_KEY, b'{"period": 20, "beat": "0a"}')
+        self.assertFalse(await signs.is_writer_alive(self.objects, reactor))
+        signs.aio.sleep = lambda *_: self.objects.put(names.ALIVE_KEY, b'{"period": 20, "beat": "0b"}')
+        self.assertTrue(await signs.is_writer_alive(self.objects, reactor))
+
+
+@long_test
+@add_rows(PLACE_TABLE)
+class PlaceComparisonTests(ComparisonCase):
+    async def fill_installation(self) -> None:
+        await super().fill_installation()
+        self.signed = self.copies
+        self.store.journal.site = "this host"
+        self.watch_signs(is_alive=False)
+        await self.follow()
+
+    def make_check(self) -> PlaceCheck:
+        return PlaceCheck(self.store, self.describe_place(), reactor)
+
+    async def check_row(self, expected: HistoryComparison, state: DatabaseState) -> None:
+        await self.assert_state(WRITER)
+        check = self.make_check()
+        self.assertEqual(
+            await compare_with_place(self.stored, self.copies, signs=check.signs, is_starting=True), expected
+        )
+        await check.check_at_start()
+        try:
+            await self.make_follower().step()
+        except Temporary as error:
+            self.assertIn(expected.advice, str(error))
+        await self.assert_state(state)
+
+    async def test_snapshot_that_starts_without_the_place_uses_no_uid_again_and_a_restore_joins_both(self) -> None:
+        await self.roll_host_back()
+        outage = self.patch(self.repository, "open", lambda: fail(ObjectStoreUnavailable()))
+        await self.make_check().check_at_start()
+        await self.assert_state(WRITER)
+        self.assertGreater(await self.deliver("contract"), self.lost_uid)
+        outage.restore()
+        with self.assertRaisesRegex(Temporary, "rolled back to a snapshot"):
+            await self.follow()
+        await self.assert_state(WAITING)
+
+    async def test_restore_brings_a_snapshot_forward(self) -> None:
+        await self.roll_host_back()
+        await self.make_check().check_at_start()
+        await self.assert_state(WAITING)
+        await self.restore(replace=True, is_own_place=True)
+        await self.follow()
+        await self.assert_state(WRITER)
+        self.assert_mail("ann inbox old", "ann inbox advert")
+
+    async def test_snapshot_with_its_memory_waits_too(self) -> None:
+        await self.roll_host_back()
+        await self.store.journal.record_place_check(self.describe_place().name, None)
+        with self.assertRaisesRegex(Temporary, "rolled back to a snapshot"):
+            await self.follow()
+        await self.assert_state(WAITING)
+
+    async def test_new_claim_gives_the_later_changes_up_unless_their_writer_lives(self) -> None:
+        await self.roll_host_back()
+        await self.make_check().check_at_start()
+        source = BackupSource(database=server().settings(self.name), objects=self.stored)
+        run = BackupRun(source, self.repository, reactor, lambda *_: None)
+        await self.let_original_run()
+        with self.assertRaisesRegex(BackupFailed, "still copies"):
+            await run.take_place_back(self.store)
+        await self.stop_cleanly()
+        await run.take_place_back(self.store)
+        self.assertGreater(await self.deliver("contract"), self.lost_uid)
+        await self.follow()
+        self.assertTrue((await self.read_progress()).is_current)
+
+    async def test_place_that_refuses_to_overwrite_gets_a_new_owner(self) -> None:
+        put = self.copies.put
+
+        async def put_new(key: str, data: bytes) -> None:
+            if await self.copies.read_size(key) is not None:
+                raise ObjectStoreUnavailable("the object is locked")
+            await put(key, data)
+
+        self.patch(self.copies, "put", put_new)
+        for _ in range(2):
+            await self.lose_claim()
+            await claim_place(self.store, self.stored, self.copies)
+            self.assertEqual(await compare_with_place(self.stored, self.copies), comparison.SAME)
+
+    async def test_backup_replaces_an_archived_body_and_says_so(self) -> None:
+        await self.deliver("large", is_uploaded=True)
+        await self.follow()
+        key = self.find_key("large")
+        unreadable = bytes(len(await self.copies.get(key)))
+        await self.copies.put(key, unreadable)
+        list_keys = self.repository._plain.list_keys
+
+        def mark_archived(page: list[Any]) -> list[Any]:
+            return [ArchivedObject(*entry) if entry[0].endswith(key) else entry for entry in page]
+
+        self.patch(self.repository._plain, "list_keys", lambda **asked: list_keys(**asked).addCallback(mark_archived))
+        source = BackupSource(database=server().settings(self.name), objects=self.stored)
+        outcome = await BackupRun(source, self.repository, reactor, lambda *_: None, verify_days=365).run()
+        self.assertIn("archive storage class", outcome.warnings[-1])
+        self.assertIn(b"large", await self.copies.get(key))
