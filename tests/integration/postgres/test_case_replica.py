@@ -9,6 +9,7 @@ from typing import Any
 import attrs
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred
+from twisted.internet.task import Clock
 from twisted.logger import LogEvent, formatEvent, globalLogPublisher
 
 from sora.core.events import MailboxChanged
@@ -170,10 +171,24 @@ class GrantsTests(DatabaseTests):
 
     async def test_read_replica_needs_only_the_select_privilege_on_the_documented_tables(self) -> None:
         self.patch(replica, "REFUSED_FOR", 0.0)
-        await self.read()
+        await self.both.messages.fetch(self.inbox, [1], FetchWant.SIZE)
         self.sql(f"GRANT SELECT ON {', '.join(replica.READ_TABLES)} TO reader")
+        while len(self.said) < 2:
+            await self.read()
         self.assertEqual(await self.read(), 0)
         self.assertEqual(self.said[1:], ["the read endpoint answers again"])
+
+    async def test_only_the_first_read_waits_for_a_silent_standby(self) -> None:
+        clock = Clock()
+        asked: list[Deferred[None]] = []
+        self.patch(self.both.messages, "_clock", clock)
+        self.patch(self.both.messages._standby, "fetch", lambda *_: asked.append(Deferred()) or asked[-1])
+        first = Deferred.fromCoroutine(self.read())
+        clock.advance(replica.ANSWER_TIMEOUT)
+        self.assertEqual(await first, 2)
+        clock.advance(replica.AWAY_FOR)
+        self.assertEqual([await self.read(), await self.read()], [2, 2])
+        self.assertEqual([read.called for read in asked], [True, False])
 
     async def test_read_replica_check_names_the_table_that_the_database_user_may_not_read(self) -> None:
         reading = server().settings(self.settings.name, user="reader", writable=False)
