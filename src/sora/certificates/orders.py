@@ -11,6 +11,7 @@ Before each call to the authority the node extends its lease for longer than the
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable
+from datetime import datetime
 from functools import partial
 from typing import Concatenate, Final, ParamSpec, TypeVar
 
@@ -90,6 +91,8 @@ class CertificateOrderer:
         self._reactor = reactor
         self._timeouts = timeouts
         self._can_begin = can_begin
+        self._own_names: set[str] = set()
+        """The hosts that have had a certificate of this authority since the start."""
 
     async def order_due_certificates(self, attempt: schedule.HostAttempt = schedule.attempt_directly) -> bool:
         """Order and renew all due certificates, unless another node does; return whether any were handled."""
@@ -116,15 +119,23 @@ class CertificateOrderer:
         return missing + [
             name
             for name, row in listing.rows.items()
-            if name in names and (schedule.is_due(row, listing.now) or schedule.is_suggestion_due(row, listing.now))
+            if name in names and (self._is_due(row, listing.now) or schedule.is_suggestion_due(row, listing.now))
         ]
+
+    def _is_due(self, row: CertificateRow, now: datetime) -> bool:
+        """Tell whether to order a certificate now: by its schedule, or because the authority was changed."""
+        if row.directory == self._authority.directory:
+            self._own_names.add(row.name)
+        # Two nodes with different authorities must not replace each other's certificates without end.
+        is_outdated = row.directory not in ("", self._authority.directory) and row.name not in self._own_names
+        return schedule.is_due(attrs.evolve(row, renew_at=None) if is_outdated else row, now)
 
     async def _handle_host(self, turn: _OrderingTurn, name: str) -> None:
         listing = await self._certificates.list_certificates()
         row, now = listing.rows.get(name), listing.now
         if row is None:
             return
-        if not schedule.is_due(row, now):
+        if not self._is_due(row, now):
             await self._certificates.save_certificate(turn.lease.turn, await self._ask_renewal_time(turn, row))
             return
         try:
@@ -238,6 +249,7 @@ class CertificateOrderer:
         except SoraError as error:
             raise AuthorityRefused(f"the authority gave something else: {error}") from None
         listing = await self._certificates.list_certificates()
+        self._own_names.add(row.name)
         return CertificateRow(
             name=row.name,
             object_key=await self._vault.put({"key": pair.key, "chain": pair.chain}),

@@ -103,6 +103,15 @@ class CertificatesTests(unittest.TestCase):
         self.assertEqual(self.authority.given, [NAME])
         self.assertEqual(list((await self.store.certificates.list_certificates()).rows), [NAME])
 
+    async def test_certificate_is_replaced_once_after_a_change_of_the_authority(self) -> None:
+        staging, unchanged_node = self.authority, self.node()
+        await unchanged_node.order_due_certificates()
+        with AcmeServer() as self.authority:
+            for node in (self.node("two"), unchanged_node) * 2:
+                await node.order_due_certificates()
+        self.assertEqual((staging.given, self.authority.given), ([NAME], [NAME]))
+        self.assertEqual((await self.row()).directory, self.authority.directory)
+
     async def test_concurrent_nodes_order_only_one_certificate(self) -> None:
         await aio.gather([aio.start(self.node(name).order_due_certificates()) for name in ("one", "two", "three")])
         self.assertEqual(self.authority.given, [NAME])
