@@ -15,6 +15,17 @@ def hash_key(secret: str) -> bytes:
     return hashlib.sha256(secret.encode("utf-8", "surrogatepass")).digest()
 
 
+EXAMPLE_KEY_WARNING: Final = (
+    "is a published example, so it works only from this host: make one with `openssl rand -hex 32`"
+)
+_EXAMPLE_KEY: Final = re.compile(r"your-[a-z-]*key(-here)?|change-?me", re.I)
+
+
 def generate_key() -> str:
     """Return a new random key."""
     return KEY_PREFIX + secrets.token_urlsafe(32)
+
+
+def is_example_key(key: str) -> bool:
+    """Tell whether a key is a placeholder from a published example, such as `your-secure-api-key-here`."""
+    return _EXAMPLE_KEY.fullmatch(key.strip()) is not None

@@ -369,7 +369,11 @@ class ServerSection:
         BOOLEAN, False, "Keep each user on one backend, whatever remote_balance says.", types=PROXIES
     )
     api_key: Secret | None = setting(
-        SECRET, None, "The key that callers must present.", example="env:SORA_API_KEY", types=(HTTP_API, METRICS)
+        SECRET,
+        None,
+        "The key that callers must present. The HTTP API takes a published example only from this host.",
+        example="env:SORA_API_KEY",
+        types=(HTTP_API, METRICS),
     )
     audit_kept: float = setting(
         in_range(DURATION, 86_400, DURATION_MAX),

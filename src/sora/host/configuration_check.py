@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
+from sora.auth.api_key import EXAMPLE_KEY_WARNING, is_example_key
 from sora.config.model import Configuration
 from sora.config.secret import Secret
-from sora.config.servers import MAIL
+from sora.config.servers import HTTP_API, MAIL
 from sora.config.storage import is_local_host
 from sora.config.tls import CertificateFilesSection
 from sora.core.errors import ConfigurationInvalid
@@ -283,7 +284,9 @@ def _check_exposure(configuration: Configuration) -> Iterator[ConfigurationRemar
         public = server.type in MAIL and not _is_local_only(configuration, server.name)
         if public and configuration.insecure_auth(server) and not server.tls:
             yield _make_warning(f"servers.{server.name}", "passwords may be sent in the clear (insecure_auth)")
-        if server.api_key is not None and len(server.api_key.reveal()) < 16:
+        if server.type == HTTP_API and server.api_key is not None and is_example_key(server.api_key.reveal()):
+            yield _make_warning(f"servers.{server.name}.api_key", EXAMPLE_KEY_WARNING)
+        elif server.api_key is not None and len(server.api_key.reveal()) < 16:
             yield _make_warning(f"servers.{server.name}.api_key", "is shorter than 16 characters, so it can be guessed")
     yield from _check_trusted_networks(configuration)
     database, s3 = configuration.database, configuration.s3

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from twisted.logger import Logger
 from twisted.python.threadpool import ThreadPool
 
 from sora import aio
@@ -17,6 +18,7 @@ from sora.app.wiring.listener_group import make_listener
 from sora.app.wiring.operation_requests import OperationRequests
 from sora.app.wiring.operations import add_cells, make_api_services
 from sora.app.wiring.server_services import ServerServices
+from sora.auth.api_key import EXAMPLE_KEY_WARNING, is_example_key
 from sora.auth.networks import LOOPBACK
 from sora.config.letsencrypt import TLS
 from sora.config.model import Configuration
@@ -49,6 +51,8 @@ PUBLIC_TYPES: Final = frozenset({AUTOCONFIG, CHALLENGES})
 
 class HttpApiServers:
     """The role of a process that serves the HTTP APIs and the automatic setup of mail clients."""
+
+    log = Logger()
 
     def __init__(
         self,
@@ -103,6 +107,8 @@ class HttpApiServers:
         configuration, reactor = self._configuration, self._reactor
         services = self._make_services(find_hostname(configuration, server))
         gate, configured_key = self._services.storage.gate, None if server.api_key is None else server.api_key.reveal()
+        if is_example_key(configured_key or ""):
+            self.log.warn("{remark}", event="remark", remark=f"servers.{server.name}.api_key {EXAMPLE_KEY_WARNING}")
         may_sign_in = None if gate is None else partial(gate.allows, Activity.SIGN_IN)
         return ApiCallHandler(
             OPERATIONS,

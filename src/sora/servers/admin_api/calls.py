@@ -13,7 +13,8 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from sora import aio
-from sora.auth.api_key import hash_key
+from sora.auth.api_key import EXAMPLE_KEY_WARNING, hash_key, is_example_key
+from sora.auth.networks import parse_ip
 from sora.core.errors import AuthenticationFailed, SoraError
 from sora.servers.admin_api.audit_details import describe_given_rights, describe_parameters
 from sora.servers.admin_api.caller import NOTICE_HEADER, AdministrationCaller, ApiServices
@@ -66,6 +67,13 @@ def make_personal_key(person: AdministratorRow, chosen: str) -> ApiKey:
     return ApiKey(name=person.email, access=ApiKeyAccess.WRITE, domain=domain)
 
 
+def _is_from_this_host(request: HttpRequestData) -> bool:
+    """Tell whether a request comes from this host, and not through a reverse proxy on it."""
+    ip = parse_ip(request.peer)
+    is_forwarded = not request.headers.keys().isdisjoint(("x-forwarded-for", "x-real-ip", "forwarded"))
+    return (ip is None or ip.is_loopback) and not is_forwarded
+
+
 class ApiCallerLookup:
     """Finds the API key of each request. Nothing is remembered between the requests of a connection."""
 
@@ -80,15 +88,19 @@ class ApiCallerLookup:
         self._may_sign_in = may_sign_in
         self._keys = keys
         self._configured_digest = None if not configured_key else hash_key(configured_key)
+        self._is_example = is_example_key(configured_key or "")
         self._clock = clock
 
-    async def find(self, authorization: list[bytes]) -> tuple[ApiKey, bytes]:
-        """Return the key in the values of the Authorization field, and its secret. Raises `RequestProblem`."""
+    async def find(self, request: HttpRequestData) -> tuple[ApiKey, bytes]:
+        """Return the key in the Authorization field, and its secret. Raises `RequestProblem`."""
+        authorization = request.authorization
         scheme, _, secret = authorization[0].partition(b" ") if len(authorization) == 1 else (b"", b"", b"")
         if scheme.lower() != b"bearer" or not secret:
             raise _make_unauthorized("present a key: Authorization: Bearer KEY")
         hash = hash_key(secret.strip().decode("latin-1"))
         if self._configured_digest is not None and hmac.compare_digest(hash, self._configured_digest):
+            if self._is_example and not _is_from_this_host(request):
+                raise _make_unauthorized(f"this key {EXAMPLE_KEY_WARNING}")
             return ApiKey(name=CONFIGURED_KEY_NAME, access=ApiKeyAccess.WRITE), secret
         key = await self._keys.find(hash)
         if key is None:
@@ -138,7 +150,7 @@ class ApiCallHandler:
     async def _find_caller(self, request: HttpRequestData) -> tuple[AdministrationCaller, bytes]:
         """Return the caller, and a secret of the request. Raises `RequestProblem` and errors of the store."""
         if self._people is None or request.authorization or DOMAIN_HEADER not in request.headers:
-            key, secret = await self._callers.find(request.authorization)
+            key, secret = await self._callers.find(request)
             return AdministrationCaller(key, request.peer, self._services), secret
         try:
             person = await self._people.find_administrator(request)

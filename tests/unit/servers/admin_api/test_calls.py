@@ -76,6 +76,17 @@ class CallsTests(ApiTestCase):
         self.factory.adopt(self.make_calls(callers=callers), HttpConnectionLimits(LOOPBACK, 9))
         self.assertEqual([self.call("GET", "/accounts", key=key).status for key in ("stored", "another")], [503, 200])
 
+    def test_key_from_a_published_example_works_only_from_this_host(self) -> None:
+        key = "your-secure-api-key-here"
+        callers = ApiCallerLookup(self.store.api_keys, key, self.clock)
+        self.factory.adopt(self.make_calls(callers=callers), HttpConnectionLimits(None, 9))
+        self.call_ok("GET", "/accounts", key=key)
+        self.refused(401, "GET", "/accounts", key=key, headers={"X-Forwarded-For": "192.0.2.1"})
+        protocol, transport = self.connect(IPv4Address("TCP", "10.0.0.7", 1))
+        protocol.dataReceived(self.request("GET", "/api/v1/accounts", key=key))
+        self.clock.advance(5)
+        self.assertEqual([answer.status for answer in parse_responses(transport.value())], [401])
+
     def test_admin_api_applies_reloaded_settings_to_the_next_request(self) -> None:
         protocol, transport = self.connect()
         callers = ApiCallerLookup(self.store.api_keys, "another", self.clock)
