@@ -56,7 +56,9 @@ async def open_configured(configuration: "Configuration", reactor: "Reactor") ->
     """Open the configured storage in the same way as the server."""
     from sora.app.wiring.storage import open_for_administration
 
-    return await open_for_administration(configuration, reactor)
+    context = click.get_current_context(silent=True)
+    command = None if context is None else context.find_root().invoked_subcommand
+    return await open_for_administration(configuration, reactor, only_certificates=command == "tls")
 
 
 def run_in_reactor(main: Callable[[Any], "Work[T]"]) -> T:
@@ -260,6 +262,27 @@ class Invocation:
         """Call one operation that needs no database, because it only asks the running server."""
         return self.run_with_api(lambda api: api(handler, **values), database=False)
 
+    def call_proxies(self, handler: "Handler[T]", /, **values: Any) -> T:
+        """Do as `call_server`, but on a proxy ask that proxy: its `[admin_cli]` names a backend."""
+        if self.is_on_proxy:
+            return self._run_here(lambda api: api(handler, **values), database=False, waits=False)
+        return self.call_server(handler, **values)
+
+    @property
+    def is_on_proxy(self) -> bool:
+        """Whether this host runs only proxies, and lacks a store."""
+        from sora.config.host_role import HostRole, find_host_role
+
+        return find_host_role(self.load_configuration()) is not HostRole.STORE
+
+    @property
+    def reaches_accounts(self) -> bool:
+        """Whether commands can look accounts up, in a database or through another host's HTTP API."""
+        from sora.config.host_role import find_host_role
+
+        configuration = self.load_configuration()
+        return find_host_role(configuration).has_accounts or bool(configuration.cells or configuration.admin_cli.addr)
+
     async def select_storage(self, reactor: "Reactor") -> "Configuration":
         """Return the configuration with the cell that the command is about."""
         configuration = self.load_configuration()
@@ -295,11 +318,13 @@ class Invocation:
 async def _select_cell(configuration: "Configuration", reactor: "Reactor") -> "Configuration":
     """Return the configuration with the storage of the cell that has the present command's account."""
     from sora.app.wiring.cells import select_account_cell
+    from sora.config.host_role import find_host_role
 
     context = click.get_current_context(silent=True)
     values = [None if context is None else context.params.get(name) for name in ("account", "email")]
     account = next((value for value in values if isinstance(value, str)), None)
-    has_own_database = configuration.database is not None or has_state(configuration.embedded.state)
+    has_embedded_database = find_host_role(configuration).has_accounts and has_state(configuration.embedded.state)
+    has_own_database = configuration.database is not None or has_embedded_database
     return await select_account_cell(configuration, reactor, account, has_own_database=has_own_database)
 
 

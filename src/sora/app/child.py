@@ -94,7 +94,7 @@ class ChildServer:
             server_log.reopen_file()
         elif word == process_channel.SCRAPE:
             aio.start(self._send_metrics())
-        elif word in process_channel.WORKER_FACTS:
+        elif word in process_channel.WORKER_FACTS or word in process_channel.NODE_FACTS:
             self.roles.apply_fact(word, json.loads(content))
         elif word == process_channel.CHANGED and self._feed is not None:
             self._feed.receive_changes(content.decode())
@@ -140,6 +140,8 @@ class ChildServer:
     async def _run_request(self, request: RequestMessage) -> Any:
         if requests.WORKER_HEALTH.matches(request):
             return await self.roles.check_health()
+        if requests.WORKER_IMPAIRMENT.matches(request):
+            return await self.roles.find_impairment()
         if requests.RECENT_WARNINGS.matches(request):
             return control_requests.list_recent_warnings()
         if control_requests.is_for_operations(request):

@@ -100,7 +100,7 @@ def _find_connections(servers: "ProxyListeners", details: requests.ConnectionFil
             and (not name or connection.email == name)
             and (not domain or connection.email.endswith("@" + domain))
             and connection.email not in excepted
-            and protocol in ("", connection.protocol)
+            and protocol in ("", connection.protocol.removesuffix("_proxy"))
             and session in ("", connection.session)
             and connection.duration >= lasted
             and (network is None or ((ip := parse_ip(connection.peer)) is not None and ip in network))
@@ -191,9 +191,9 @@ def list_backends(servers: "ProxyListeners", _: NoDetails) -> list[requests.Back
         {
             "proxy": proxy,
             "backend": str(backend),
-            "state": "drained" if backend.is_draining else "away" if backend.is_unavailable else "serves",
+            "state": "drained" if backend.is_draining else backend.state.name.lower(),
             "connections": backend.connections,
-            "trouble": backend.last_problem,
+            "trouble": backend.trouble,
         }
         for proxy, pool in servers.pools.items()
         for backend in pool.all_backends

@@ -248,6 +248,7 @@ class ParentServer(ServerService):
             await child.ready.wait()
         except SoraError:
             return  # the supervisor reports the failure
+        self.forward_fact(process_channel.READINESS, self.readiness.announced.format_note())
         for source, counts in self.nodes.connection_tally.list_other_counts(_name_process(child)):
             child.channel.send_message(process_channel.CONNECTIONS, json.dumps([source, counts]).encode())
         for other in list(self._processes):
@@ -362,6 +363,13 @@ class ParentServer(ServerService):
 
     async def check_health(self) -> str:
         """Return why the server cannot serve, or an empty text if at least one worker can."""
+        return await self._ask_best_worker(requests.WORKER_HEALTH)
+
+    async def find_impairment(self) -> str:
+        """Return why all workers can do only a part of their work, or an empty text."""
+        return await self._ask_best_worker(requests.WORKER_IMPAIRMENT)
+
+    async def _ask_best_worker(self, check: ProcessRequest[NoDetails, str]) -> str:
         serving = self.supervisor.children.values()
         workers = [
             child
@@ -369,12 +377,14 @@ class ParentServer(ServerService):
             if child.slot != process_channel.JOBS_SLOT and child.ready.is_done and child in serving
         ]
         # One healthy worker is enough, and each check costs a database query.
-        if workers and not await self._check_worker(random.choice(workers), health.FIRST_WORKER_TIMEOUT):  # noqa: S311
+        if workers and not await self._check_worker(random.choice(workers), check, health.FIRST_WORKER_TIMEOUT):  # noqa: S311
             return ""
-        return await health.find_best_health([aio.start(self._check_worker(worker)) for worker in workers])
+        return await health.find_best_health([aio.start(self._check_worker(worker, check)) for worker in workers])
 
-    async def _check_worker(self, worker: ChildProcess, limit: float = health.WORKER_TIMEOUT) -> str:
-        problem = await self._ask_child(worker, requests.WORKER_HEALTH, NoDetails(), limit)
+    async def _check_worker(
+        self, worker: ChildProcess, check: ProcessRequest[NoDetails, str], limit: float = health.WORKER_TIMEOUT
+    ) -> str:
+        problem = await self._ask_child(worker, check, NoDetails(), limit)
         return health.NO_WORKER_ANSWERS if problem is None else problem
 
     async def scrape_children(self) -> None:

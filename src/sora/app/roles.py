@@ -19,6 +19,7 @@ from sora.app.monitoring.process_metrics import ProcessFigures, read_process_met
 from sora.app.processes import memory_tuning
 from sora.app.wiring.proxy_listeners import FactReporter, ProxyListeners, ProxyOnlyServer
 from sora.auth.throttle import FactListener
+from sora.config.host_role import HostRole, find_host_role
 from sora.config.model import Configuration
 from sora.core import limits
 from sora.core.process_requests import BEGIN_COMMAND, RequestMessage
@@ -180,6 +181,8 @@ class ProcessRoles:
         if BEGIN_COMMAND.matches(request) and self._configuration is not None:
             # During a rolling restart, the parent has the new settings before this process is replaced.
             control_requests.require_same_server(BEGIN_COMMAND.read_details(request), self._configuration)
+            if find_host_role(self._configuration) is not HostRole.STORE:
+                raise ValueError("a proxy runs no operations")
         return await (self.apis or await self._add_apis()).run_operation(request)
 
     async def _add_apis(self) -> "HttpApiServers":
@@ -208,8 +211,16 @@ class ProcessRoles:
     async def check_health(self) -> str:
         """Return why this process cannot serve, or an empty text."""
         if self.storage is not None:
-            return await health.check_database(self.storage.store.database, self._reactor)
+            problem = await health.check_database(self.storage.store.database, self._reactor)
+            if problem or self.storage.configuration.uses_mail_storage():
+                return problem
         return health.NO_WORKER_SERVES if self.servers is None else self.servers.check_backends()
+
+    async def find_impairment(self) -> str:
+        """Return why this process can do only a part of its work, or an empty text."""
+        if self.storage is not None and self.storage.configuration.uses_mail_storage():
+            return await health.check_object_store(self.storage.objects, self._reactor)
+        return "" if self.servers is None else self.servers.check_each_proxy()
 
     async def read_metrics(self, figures: ProcessFigures) -> Snapshot:
         """Return the metrics of this process."""

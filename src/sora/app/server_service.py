@@ -25,7 +25,9 @@ from sora.app.monitoring import health
 from sora.app.monitoring.history import FigureHistory
 from sora.app.monitoring.metrics_servers import MetricsServers
 from sora.app.monitoring.process_metrics import DiskFigures, ProcessFigures, run_scrape_step
+from sora.app.monitoring.readiness_watch import ReadinessWatch, may_have_twins
 from sora.app.ports import explain_taken_port, omit_server, reserve_port, suggest_port
+from sora.app.processes import process_channel
 from sora.app.shared_state.nodes import ClusterNodes
 from sora.app.wiring.certificates import CertificateExpiryMetrics
 from sora.config.model import Configuration
@@ -33,6 +35,7 @@ from sora.config.servers import HTTP_API
 from sora.core import process_requests as requests
 from sora.core.errors import ConfigurationInvalid, SoraError
 from sora.core.process_requests import RequestMessage
+from sora.core.readiness import NodeState, Readiness
 from sora.embedded.postgres import EmbeddedPostgres
 from sora.observe import log as server_log
 from sora.observe import metric_sums, metrics
@@ -88,7 +91,15 @@ class ServerService(MultiService):
         self._disk_figures = DiskFigures(configuration)
         self._certificate_expiry = CertificateExpiryMetrics()
         self.history = FigureHistory(self.collect_metrics, self._reactor)
-        self.control_server = ControlSocketServer(configuration.embedded.state, self.handle_request, self._reactor)
+        self.control_server = ControlSocketServer(
+            configuration.embedded.state, self.handle_request, self._reactor, only=only
+        )
+        self.readiness = ReadinessWatch(
+            reactor,
+            find_outage=self.check_health,
+            find_impairment=self.find_impairment,
+            announce=self._announce_readiness,
+        )
 
     @abstractmethod
     async def open(self) -> None:
@@ -105,7 +116,11 @@ class ServerService(MultiService):
     async def handle_request(self, request: RequestMessage) -> list[Any]:
         """Run a request of `sora-admin` or the HTTP API. Raises `ValueError` and `SoraError`."""
         if requests.HEALTH.matches(request):
-            return [await self.check_health()]
+            return [await self._find_probe_failure()]
+        if requests.IMPAIRMENT.matches(request):
+            return [self._get_impairment()]
+        if requests.ASK_OTHER_NODES.matches(request):
+            return [await self.nodes.ask_other_nodes(requests.ASK_OTHER_NODES.read_details(request)["request"])]
         if requests.HISTORY.matches(request):
             return [self.history.make_lines(float(requests.HISTORY.read_details(request)["seconds"]))]
         if requests.RECENT_WARNINGS.matches(request):
@@ -134,9 +149,30 @@ class ServerService(MultiService):
     async def check_health(self) -> str:
         """Return why the server cannot serve, or an empty text."""
 
+    @abstractmethod
+    async def find_impairment(self) -> str:
+        """Return why the server can do only a part of its work, or an empty text."""
+
+    def _get_impairment(self) -> str:
+        readiness = self.readiness.announced
+        return readiness.reason if readiness.state is NodeState.DEGRADED else ""
+
+    async def _find_probe_failure(self) -> str:
+        """Return why a load balancer should send no clients, or an empty text."""
+        readiness = await self.readiness.check_now()
+        return readiness.reason if readiness.state is NodeState.UNREADY or self.nodes.has_ready_twin else ""
+
+    def _announce_readiness(self, readiness: Readiness) -> None:
+        self.forward_fact(process_channel.READINESS, readiness.format_note())
+        self.nodes.publish_readiness(readiness)
+
+    def _watch_readiness(self) -> None:
+        if may_have_twins(self.configuration):
+            self.readiness.start()
+
     async def collect_metrics(self) -> Snapshot:
         """Return the metrics of all processes."""
-        trouble = aio.start(health.wait_for_health(aio.start(self.check_health()), self._reactor))
+        trouble = aio.start(health.wait_for_health(aio.start(self._find_probe_failure()), self._reactor))
         await self.scrape_children()
         metrics.READY.set(int(not await trouble))
         self._disk_figures.update_metrics()
@@ -153,7 +189,12 @@ class ServerService(MultiService):
     def serve_metrics(self) -> None:
         """Start the metrics servers. Raises `ConfigurationInvalid`."""
         self.metrics_servers = MetricsServers(
-            self.configuration, self._render_metrics, self.check_health, self._reactor, only=self.only
+            self.configuration,
+            self._render_metrics,
+            self._find_probe_failure,
+            self._reactor,
+            only=self.only,
+            get_impairment=self._get_impairment,
         )
         self.metrics_servers.start()
 
@@ -211,6 +252,8 @@ class ServerService(MultiService):
             server_log.apply_settings(self.configuration.logging, self.hostname)
             return None
         self.configuration = changes.configuration
+        if self.running and self.ready.called:
+            self._watch_readiness()
         # This message must also appear in a log that shows only warnings.
         level = LogLevel.info if server_log.log_settings.level <= LogLevel.info else LogLevel.warn
         self.log.emit(
@@ -251,6 +294,7 @@ class ServerService(MultiService):
             await MultiService.stopService(self)  # type: ignore[no-untyped-call]
         self.release_extra_port()
         self.history.stop()
+        self.readiness.stop()
         await self.control_server.close()
         await self.nodes.stop()
         if self.metrics_servers is not None:
@@ -300,6 +344,7 @@ class ServerService(MultiService):
             self.ready.errback(error)
         else:
             self.control_server.open()
+            self._watch_readiness()
             if self.configuration.list_started_servers(HTTP_API):
                 self.history.start()
             self.ready.callback(None)

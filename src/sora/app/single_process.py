@@ -106,6 +106,10 @@ class SingleProcessServer(ServerService):
         """Return why this process cannot serve, or an empty text."""
         return await self.roles.check_health()
 
+    async def find_impairment(self) -> str:
+        """Return why this process can do only a part of its work, or an empty text."""
+        return await self.roles.find_impairment()
+
     async def read_metrics(self) -> Snapshot:
         """Return the metrics of this process."""
         return await self.roles.read_metrics(self._figures)

@@ -29,4 +29,6 @@ BACKEND: Final = FactKind(name="backend", count_max=1_000, ends_with_node=True)
 """A backend that does not answer."""
 DECISION: Final = FactKind(name="decision", count_max=10_000)
 """An operator's decision: a bound account or a drained backend."""
-KINDS: Final = {kind.name: kind for kind in (SIGN_IN, CONNECTIONS, KICK, BACKEND, DECISION)}
+READINESS: Final = FactKind(name="readiness", count_max=1, ends_with_node=True)
+"""Whether the node can serve."""
+KINDS: Final = {kind.name: kind for kind in (SIGN_IN, CONNECTIONS, KICK, BACKEND, DECISION, READINESS)}

@@ -31,6 +31,7 @@ from sora.cluster.ledger import ClusterFact, FactBatch, FactLedger
 from sora.cluster.members import MemberClaim, MemberState
 from sora.cluster.membership import Membership
 from sora.cluster.membership_messages import MembershipMessage
+from sora.cluster.questions import ANSWER, QUESTION, NodeQuestions
 from sora.cluster.sealed_messenger import MessageContent, SealedMessenger
 from sora.core.errors import ConfigurationInvalid
 from sora.core.listening import TcpAddress
@@ -48,6 +49,8 @@ COMPARE_INTERVAL: Final = 1.0
 """Seconds between two comparisons of the known facts with another node; longer among many nodes."""
 RESOLVE_INTERVAL: Final = 30.0
 """Seconds until the names of `peers` are resolved again; a tenth of that while no node was met."""
+TROUBLE_LOG_INTERVAL: Final = 10.0
+"""Seconds between two looks for wrong settings; the first leaves time to meet the peers."""
 _EVERYWHERE: Final = ("0.0.0.0", "::", "")  # noqa: S104  compared with, not bound
 NUMBERS: Final = "numbers"
 FACTS: Final = "facts"
@@ -97,6 +100,11 @@ class LocalNode:
         self._last = 0.0
         self._compare_at = self._resolve_at = 0.0
         self._is_rival_logged = False
+        self._peer_addresses: dict[str, list[str]] = {}
+        """By the entries of `peers`."""
+        self._logged_troubles: list[str] = []
+        self._log_troubles_at = reactor.seconds() + TROUBLE_LOG_INTERVAL
+        self.questions = NodeQuestions(self._messenger, reactor)
 
     def add_follower(self, hear: Callable[[ClusterFact], None]) -> None:
         """Call `hear` with each fact of other nodes."""
@@ -152,6 +160,7 @@ class LocalNode:
             self._resolving.cancel()
         # ZeroMQ's own thread sends the messages, and drops those that are left at the end.
         await aio.sleep(self._reactor, TICK)
+        self.questions.find_answer = None
         self._messenger.close()
 
     # ------------------------------------------------------------ time
@@ -164,6 +173,9 @@ class LocalNode:
             self._resolve_at = now + RESOLVE_INTERVAL * (1.0 if self.membership.joined else 0.1)
             self._resolving = aio.start(self._resolve_peers())
             self._resolving.addErrback(self._log_resolving_failure)
+        if now >= self._log_troubles_at:
+            self._log_troubles_at = now + TROUBLE_LOG_INTERVAL
+            self._log_joining_troubles()
         if not self._messenger.own_address:
             return
         self.membership.advance_clock(passed)
@@ -184,7 +196,9 @@ class LocalNode:
         for host, port in self.settings.peers:
             addresses = await aio.resolve_host(host, self._reactor)
             unknown = unknown or not addresses
-            peers += [str(TcpAddress(address, port)) for address in addresses]
+            found = [str(TcpAddress(address, port)) for address in addresses]
+            self._peer_addresses[str(TcpAddress(host, port))] = found
+            peers += found
         other = choose_outside_peer(peers, unknown=unknown)
         if other and not self._messenger.own_address:
             with suppress(ValueError):
@@ -243,6 +257,38 @@ class LocalNode:
         """The other nodes that are alive."""
         return [claim for claim in self.membership.living_nodes if claim.run_id != self.membership.own_claim.run_id]
 
+    def list_dead_nodes(self) -> list[str]:
+        """Return the names of the nodes that have fallen silent without leaving."""
+        return sorted(name for name, node in self.membership.others.items() if node.claim.state is MemberState.DEAD)
+
+    def list_unmet_peers(self) -> list[str]:
+        """Return the entries of `peers` at which no node of this cluster has answered."""
+        known = {self.own_address, *(node.claim.address for node in self.membership.others.values())}
+        # The host's own name often resolves to another address than the one on which it listens.
+        is_outside = bool(self.own_address) and not _is_loopback(self.own_address)
+
+        def is_met(address: str) -> bool:
+            return address in known or self._messenger.has_met(address) or (is_outside and _is_loopback(address))
+
+        return [peer for peer, addresses in self._peer_addresses.items() if not any(map(is_met, addresses))]
+
+    def list_joining_troubles(self) -> list[str]:
+        """Return why nodes that belong to the cluster have not joined it."""
+        troubles = []
+        if unmet := self.list_unmet_peers():
+            troubles.append(f"no node has answered at {', '.join(unmet)}: check the network, secret_key and name")
+        # While a key is replaced, nodes try each of their keys.
+        if self._messenger.is_rejecting and len(self.settings.keys) == 1:
+            troubles.append("a node with another secret_key or cluster name tries to join")
+        return troubles
+
+    def _log_joining_troubles(self) -> None:
+        troubles = self.list_joining_troubles()
+        for trouble in troubles:
+            if trouble not in self._logged_troubles:
+                self.log.warn("the cluster is incomplete: {why}", event="cluster-incomplete", why=trouble)
+        self._logged_troubles = troubles
+
     # ------------------------------------------------------------ messages
 
     def _send_messages(self) -> None:
@@ -256,6 +302,8 @@ class LocalNode:
             self._answer_numbers(*content[1:])
         elif content[0] == FACTS:
             self._apply_facts(*content[1:])
+        elif content[0] in (QUESTION, ANSWER):
+            self.questions.receive(content)
         else:
             self.membership.receive(MembershipMessage.from_json(content))
             self._send_messages()
@@ -322,11 +370,15 @@ class LocalNode:
             hear(fact)
 
 
+def _is_loopback(address: str) -> bool:
+    return ip_address(address.rpartition(":")[0].strip("[]")).is_loopback
+
+
 def choose_outside_peer(found: Sequence[str], *, unknown: bool) -> str:
     """Return a peer's address from which our own address can be determined; empty: there is none yet.
 
     On many hosts, their own name resolves to a loopback address, which other hosts cannot reach. Such an address is
     used only if all peers have one. `unknown`: some names cannot be resolved at present.
     """
-    outside = [address for address in found if not ip_address(address.rpartition(":")[0].strip("[]")).is_loopback]
+    outside = [address for address in found if not _is_loopback(address)]
     return next(iter(outside or ([] if unknown else found)), "")

@@ -19,6 +19,9 @@ if TYPE_CHECKING:
 
 WAITING_MAX: Final = 20
 """Number of messages that wait for a receiver's run; the oldest ones are dropped."""
+REJECTIONS_MIN: Final = 3
+REJECTION_TIME: Final = 30.0
+"""So many rejections within so many seconds are taken for a node with wrong settings, and not for a port scan."""
 HELLO: Final = "hello"
 WELCOME: Final = "welcome"
 
@@ -44,8 +47,20 @@ class SealedMessenger:
         self._on_content = on_content
         self._seal = MessageSeal(keys, cluster, run)
         self._sockets = ClusterSockets(reactor, keys, self._receive, lambda: self._count_dropped(SealFlaw.STRANGER))
+        self._clock = reactor
+        self._rejected_at: deque[float] = deque(maxlen=REJECTIONS_MIN)
         self._runs: dict[str, bytes] = {}
         self._waiting: dict[str, deque[MessageContent]] = {}
+
+    @property
+    def is_rejecting(self) -> bool:
+        """Whether a node with another key or cluster name keeps trying to reach us."""
+        times = self._rejected_at
+        return len(times) == REJECTIONS_MIN and self._clock.seconds() - times[0] < REJECTION_TIME
+
+    def has_met(self, address: str) -> bool:
+        """Tell whether a node of our cluster has answered at an address."""
+        return address in self._runs
 
     def listen(self, address: str) -> None:
         """Listen on an address. Raises `OSError`."""
@@ -110,3 +125,5 @@ class SealedMessenger:
 
     def _count_dropped(self, flaw: SealFlaw) -> None:
         metrics.CLUSTER_DROPPED.labels(flaw.value).inc()
+        if flaw in (SealFlaw.STRANGER, SealFlaw.FORGED):
+            self._rejected_at.append(self._clock.seconds())

@@ -20,8 +20,8 @@ DEFAULT_STATE: Final = Path("var")
 """The state directory if the configuration names none."""
 OBJECTS_DIRECTORY: Final = "objects"
 """The directory of message bodies in the state directory."""
-_STATE_ENTRIES: Final = ("postgres", "postgres.location", OBJECTS_DIRECTORY, "tls")
-"""A state directory that a server has used has at least one of these entries."""
+_STATE_ENTRIES: Final = ("postgres", "postgres.location", OBJECTS_DIRECTORY)
+"""A state directory with a store has at least one of these entries."""
 
 
 class ServerLocation(NamedTuple):
@@ -31,9 +31,9 @@ class ServerLocation(NamedTuple):
     digest: str
 
 
-def has_state(state: Path) -> bool:
+def has_state(state: Path, *, counts_certificate: bool = True) -> bool:
     """Return whether a server has stored anything in a directory. Raises `OSError` if the directory cannot be read."""
-    for name in _STATE_ENTRIES:
+    for name in (*_STATE_ENTRIES, "tls") if counts_certificate else _STATE_ENTRIES:
         with suppress(FileNotFoundError, NotADirectoryError):
             (state / name).lstat()
             return True

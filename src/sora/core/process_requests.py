@@ -20,8 +20,10 @@ RequestMessage = dict[str, Any]
 class ProcessRequest(Generic[D, A_co]):
     """A kind of request, with details of the type `D` and answers of the type `A_co`."""
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, *, is_for_one_server: bool = False) -> None:
+        """A request goes to all servers that share a state directory, unless it `is_for_one_server`."""
         self.name = name
+        self.is_for_one_server = is_for_one_server
 
     def make_message(self, details: D) -> RequestMessage:
         """Return the message that asks for this."""
@@ -80,6 +82,12 @@ class NodeStatus(TypedDict):
     facts: int
 
 
+def describe_cluster(status: NodeStatus) -> str:
+    """Return the line about the cluster in the health."""
+    summary = f"on; {status['others']} other nodes; leader: {status['leader'] or 'none'}"
+    return f"{summary}; {status['trouble']}" if status["trouble"] else summary
+
+
 class KnownNode(TypedDict):
     """A node, as `GET /cluster/members` describes it."""
 
@@ -88,11 +96,28 @@ class KnownNode(TypedDict):
     state: str
     leads: bool
     answers_here: bool
+    readiness: str
+
+
+class NodeQuestion(TypedDict):
+    """A request for the workers of other nodes: `CONNECTIONS_LIST` or `CONNECTIONS_COUNT`."""
+
+    request: RequestMessage
+
+
+class NodeAnswers(TypedDict):
+    """The name of the node that has asked, and for each other node the answers of its workers, or None."""
+
+    node: str
+    others: dict[str, list[Any] | None]
 
 
 HEALTH: Final = ProcessRequest[NoDetails, str]("health")
 """Why the server cannot serve, or an empty text."""
-HISTORY: Final = ProcessRequest[HistorySpan, HistoryLines]("history")
+IMPAIRMENT: Final = ProcessRequest[NoDetails, str]("impairment")
+"""Why the server is degraded, or an empty text."""
+ASK_OTHER_NODES: Final = ProcessRequest[NodeQuestion, NodeAnswers]("ask other nodes")
+HISTORY: Final = ProcessRequest[HistorySpan, HistoryLines]("history", is_for_one_server=True)
 RECENT_WARNINGS: Final = ProcessRequest[NoDetails, list[LoggedWarning]]("trouble")
 """The parent collects one answer from each process, the jobs process included."""
 CLUSTER_STATUS: Final = ProcessRequest[NoDetails, NodeStatus]("cluster status")
@@ -131,8 +156,8 @@ class OperationOutcome(TypedDict):
     notices: list[str]
 
 
-BEGIN_COMMAND: Final = ProcessRequest[CommandStart, None]("begin command")
-RUN_OPERATION: Final = ProcessRequest[OperationCall, OperationOutcome]("run operation")
+BEGIN_COMMAND: Final = ProcessRequest[CommandStart, None]("begin command", is_for_one_server=True)
+RUN_OPERATION: Final = ProcessRequest[OperationCall, OperationOutcome]("run operation", is_for_one_server=True)
 
 # ------------------------------------------------------------ answered by each worker; None if one is too slow
 
@@ -250,5 +275,6 @@ class ThrottleHandOver(TypedDict):
 
 
 WORKER_HEALTH: Final = ProcessRequest[NoDetails, str]("tell health")
+WORKER_IMPAIRMENT: Final = ProcessRequest[NoDetails, str]("tell impairment")
 EXPORT_THROTTLE: Final = ProcessRequest[NoDetails, dict[str, Any]]("tell sign-ins")
 IMPORT_THROTTLE: Final = ProcessRequest[ThrottleHandOver, None]("hear sign-ins")

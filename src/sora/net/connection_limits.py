@@ -2,7 +2,7 @@
 
 import math
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from enum import Enum
 from functools import partial
 
@@ -90,6 +90,8 @@ class ConnectionLimits:
     """Networks of proxies that may name their client by a command."""
     proxies: TrustedProxies | None = None
     """Proxies whose PROXY headers are accepted; None: no proxy's."""
+    get_readiness_note: Callable[[], str] = str
+    """Returns the end of a greeting, which tells proxies if this node is not ready."""
     connection_count: int = attrs.field(default=0, init=False)
     """The number of present connections."""
     _connections_by_network: defaultdict[str, int] = attrs.field(factory=partial(defaultdict, int), init=False)

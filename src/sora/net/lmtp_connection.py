@@ -32,7 +32,7 @@ class LmtpConnectionBase(ClientConnection[Event], Generic[T]):
     async def greet(self) -> None:
         # Whether the connection uses TLS is known only now.
         self._core = self._make_core()
-        self.send(self._core.make_greeting())
+        self.send(self._core.make_greeting(self.connection_limits.get_readiness_note()))
 
     def send_step(self, step: SendReply) -> None:
         """Send a reply of the core, and close afterwards if the core asks for it."""

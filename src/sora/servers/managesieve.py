@@ -68,7 +68,7 @@ class ManageSieveProtocol(ManageSieveConnectionBase):
         return self._framer.feed(data)
 
     async def greet(self) -> None:
-        self.send(self.format_capabilities() + ok("sora ready"))
+        self.send(self.format_capabilities() + ok("sora ready" + self.connection_limits.get_readiness_note()))
 
     # ------------------------------------------------------------ commands
 

@@ -70,8 +70,9 @@ class Pop3Protocol(Pop3ConnectionBase):
         return responses.format_close_reason(why.name, why.value)
 
     async def greet(self) -> None:
+        greeting = self._services.greeting + self.connection_limits.get_readiness_note()
         # Dovecot's proxies look for this word before they send XCLIENT.
-        self.send(ok(self._services.greeting, "XCLIENT" if self.is_trusted_proxy else ""))
+        self.send(ok(greeting, "XCLIENT" if self.is_trusted_proxy else ""))
 
     # ------------------------------------------------------------ commands
 

@@ -83,7 +83,8 @@ def make_caller_without_database(configuration: Configuration) -> OperationCalle
     """Return a caller for operations that only ask the running server. They need neither a database nor a reactor."""
     missing: Any = None
     clock = cast("Reactor", _WallClock())
-    return LocalOperationCaller(_make_services(configuration, _NoStorage(), clock, missing, missing))
+    services = _make_services(configuration, _NoStorage(), clock, missing, missing)
+    return LocalOperationCaller(attrs.evolve(services, has_database=False))
 
 
 def _make_services(

@@ -28,7 +28,7 @@ def affinity() -> None:
 def list_affinity_(invocation: Invocation, as_json: bool) -> None:
     """List the users with an assigned backend."""
     backends_by_user = {
-        affinity.user: affinity.backend for affinity in invocation.call_server(list_affinity).affinities
+        affinity.user: affinity.backend for affinity in invocation.call_proxies(list_affinity).affinities
     }
     if as_json:
         print_json(backends_by_user)
@@ -43,7 +43,7 @@ def list_affinity_(invocation: Invocation, as_json: bool) -> None:
 @pass_invocation
 def get(invocation: Invocation, user: str, as_json: bool) -> None:
     """Show the assigned backend of a user."""
-    assignment = invocation.call_server(get_affinity, user=user)
+    assignment = invocation.call_proxies(get_affinity, user=user)
     if as_json:
         print_json(assignment)
     elif assignment.backend is None:
@@ -58,7 +58,7 @@ def get(invocation: Invocation, user: str, as_json: bool) -> None:
 @pass_invocation
 def set_affinity_(invocation: Invocation, user: str, backend: str) -> None:
     """Assign a backend to a user, from the next connection on."""
-    invocation.call_server(set_affinity, user=user, backend=backend)
+    invocation.call_proxies(set_affinity, user=user, backend=backend)
     print_text(f"{user} is served by {backend}")
 
 
@@ -67,5 +67,5 @@ def set_affinity_(invocation: Invocation, user: str, backend: str) -> None:
 @pass_invocation
 def delete(invocation: Invocation, user: str) -> None:
     """Remove the assigned backend of a user."""
-    invocation.call_server(delete_affinity, user=user)
+    invocation.call_proxies(delete_affinity, user=user)
     print_text(f"{user} has no assigned backend")

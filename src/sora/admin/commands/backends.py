@@ -27,7 +27,7 @@ def backends() -> None:
 @pass_invocation
 def list_backends_(invocation: Invocation, as_json: bool) -> None:
     """List the backends with their state and connections."""
-    rows = [attrs.asdict(backend) for backend in invocation.call_server(list_backends).backends]
+    rows = [attrs.asdict(backend) for backend in invocation.call_proxies(list_backends).backends]
     if as_json:
         print_json(rows)
         return
@@ -41,7 +41,7 @@ def list_backends_(invocation: Invocation, as_json: bool) -> None:
 @pass_invocation
 def drain(invocation: Invocation, backend: str) -> None:
     """Send no new users to a backend. Existing connections stay."""
-    invocation.call_server(drain_backend, backend=backend)
+    invocation.call_proxies(drain_backend, backend=backend)
     print_text(f"{backend} gets no new users")
 
 
@@ -50,7 +50,7 @@ def drain(invocation: Invocation, backend: str) -> None:
 @pass_invocation
 def maintenance(invocation: Invocation, backend: str) -> None:
     """Send no new users to a backend, and move its users to others."""
-    done = invocation.call_server(maintain_backend, backend=backend)
+    done = invocation.call_proxies(maintain_backend, backend=backend)
     print_text(f"{backend} gets no new users; {done.connections} connections are being ended")
 
 
@@ -59,5 +59,5 @@ def maintenance(invocation: Invocation, backend: str) -> None:
 @pass_invocation
 def undrain(invocation: Invocation, backend: str) -> None:
     """Use a backend again."""
-    invocation.call_server(undrain_backend, backend=backend)
+    invocation.call_proxies(undrain_backend, backend=backend)
     print_text(f"{backend} serves again")

@@ -45,7 +45,8 @@ def members(invocation: Invocation, as_json: bool) -> None:
         return
     print_text(_ROW_FORMAT.format(node="node", address="address", state="state", remark="").rstrip())
     for member in nodes:
-        remarks = ("leader" if member.leads else "", "this node" if member.answers_here else "")
+        readiness = "" if member.readiness == "ready" else member.readiness
+        remarks = (readiness, "leader" if member.leads else "", "this node" if member.answers_here else "")
         print_text(_ROW_FORMAT.format(remark=", ".join(filter(None, remarks)), **attrs.asdict(member)).rstrip())
 
 

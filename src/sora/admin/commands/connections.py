@@ -26,7 +26,7 @@ protocol_option = click.option(
 @click.group(invoke_without_command=True)
 @click.pass_context
 def connections(context: click.Context) -> None:
-    """List and end connections to the running server. Without a subcommand it lists all."""
+    """List and end connections on all nodes of the cluster. Without a subcommand it lists all."""
     if context.invoked_subcommand is None:
         context.invoke(list_)
 
@@ -49,17 +49,26 @@ def list_(
 
     With --json one object a line.
     """
-    call = invocation.call_server if user is None else invocation.call
+    call = invocation.call if _needs_database(invocation, user) else invocation.call_server
     listing = call(list_connections, email=user, protocol=protocol, address=peer, limit=LISTED_MAX)
-    print_rows(listing.connections, ("", "", "", ""), _format_row, as_json=as_json)
+    print_rows(listing.connections, ("", "", "", "", ""), _format_row, as_json=as_json)
     if listing.total > len(listing.connections) or not as_json:
         print_note(f"{listing.total} connections")
     if not listing.complete:
-        print_note("a server process did not answer in time, so that its connections are missing")
+        _print_missing_nodes(listing.missing_nodes)
+
+
+def _needs_database(invocation: Invocation, user: str | None) -> bool:
+    """Tell whether a user's account is looked up. A proxy takes the address as it is."""
+    return user is not None and invocation.reaches_accounts
+
+
+def _print_missing_nodes(nodes: tuple[str, ...]) -> None:
+    print_note(f"connections may be missing, because these did not answer in time: {', '.join(nodes) or 'workers'}")
 
 
 def _format_row(connection: Connection) -> tuple[object, ...]:
-    return connection.email, connection.protocol, connection.peer or "this host", connection.session
+    return connection.email, connection.protocol, connection.peer or "this host", connection.session, connection.node
 
 
 @connections.command()
@@ -73,9 +82,12 @@ def kick(invocation: Invocation, /, *, user: str | None, peer: str | None, yes: 
     """End the connections that match all given options. Clients may connect again."""
     if user is None and peer is None and further["session"] is None:
         raise click.UsageError("name --user, --address or --session")
-    call = invocation.call_server if user is None else invocation.call
+    call = invocation.call if _needs_database(invocation, user) else invocation.call_server
     done = call(kick_connections, email=user, address=peer, **further)
-    if done.email is not None and peer is None and not any(further.values()):
+    if user is not None and not invocation.reaches_accounts:
+        print_text(f"{done.connections} connections of {user} through this proxy are being ended")
+        print_note("to end also its webmail sessions, and connections under its aliases, run this on a backend")
+    elif done.email is not None and peer is None and not any(further.values()):
         print_text(f"connections of {done.email} are being ended")
     else:
         print_text(f"{done.connections} connections are being ended")
@@ -103,7 +115,7 @@ def connection(context: click.Context, *, user: str | None, detail: bool, as_jso
     rows = [*sorted(connection_stats.connections_by_protocol.items()), ("total", connection_stats.total_connections)]
     TerminalTable("protocol", "connections", right=(1,)).add_rows(rows)
     if not connection_stats.complete:
-        print_note("a server process did not answer in time, so that its connections are missing")
+        _print_missing_nodes(connection_stats.missing_nodes)
 
 
 stats.add_command(list_throttled_, "blocked")

@@ -13,11 +13,17 @@ from sora.admin.invocation import Invocation, exit_refused, exit_with_error, pas
 from sora.admin.terminal import COLUMN_GAP, TerminalTable, json_option, print_json, print_text
 from sora.app.control.client import ControlRequestRefused, ServerNotRunning, send_control_request
 from sora.config.model import Configuration
-from sora.core.errors import Impossible, SoraError
-from sora.core.process_requests import CLUSTER_STATUS, HEALTH, NoDetails
+from sora.core.process_requests import (
+    CLUSTER_STATUS,
+    HEALTH,
+    IMPAIRMENT,
+    A,
+    NoDetails,
+    ProcessRequest,
+    describe_cluster,
+)
 
 if TYPE_CHECKING:
-    from sora.admin.client.operation_caller import OperationCaller
     from sora.servers.admin_api.health import Health
 
 
@@ -32,12 +38,12 @@ def health(invocation: Invocation, *, detailed: bool, as_json: bool) -> None:
     With --detailed it also ends with 1 if any part needs attention, such as a disk that is nearly full.
     """
     configuration = invocation.load_configuration()
-    far_away = configuration.admin_cli.addr is not None
-    trouble = "" if far_away else _find_problem(configuration)
+    far_away = configuration.admin_cli.addr is not None and not invocation.is_on_proxy
+    trouble = "" if far_away else _join_reasons(_ask_servers(configuration, HEALTH))
     parts: Sequence[Health] = ()
     if far_away or ((detailed or as_json) and not trouble):
         parts = _read_parts(invocation)
-    elif detailed and _is_database_readable(trouble):
+    elif detailed and (invocation.is_on_proxy or _is_database_readable(trouble)):
         # The parts may explain the problem. If they cannot be read, it still decides the exit code.
         with suppress(SystemExit):
             parts = _read_parts(invocation)
@@ -57,26 +63,25 @@ def health(invocation: Invocation, *, detailed: bool, as_json: bool) -> None:
     elif parts and (detailed or not trouble):
         print_text("not ok" if trouble else "ok")
         rows = _wrap_details([(part.name, _describe_part(part)) for part in parts])
-        TerminalTable("", "").add_rows([*rows, ("cluster", _describe_cluster(invocation))])
+        has_cluster = any(part.name == "cluster" for part in parts)
+        TerminalTable("", "").add_rows(rows if has_cluster else [*rows, ("cluster", "off")])
     elif not trouble:
-        print_text("ok")
-        if configuration.cluster.enabled:
-            print_text(f"cluster: {_describe_cluster(invocation)}")
+        _print_summary(configuration)
     if trouble:
         exit_refused(trouble)
 
 
 def _is_database_readable(trouble: str) -> bool:
     """Tell whether a server that is not ready still has its database. Otherwise a command would wait long for it."""
-    from sora.app.monitoring.health import DATABASE_UNWRITABLE, DATABASE_WAITS
+    from sora.app.monitoring.health import DATABASE_UNWRITABLE, DATABASE_WAITS, STORE_SILENT
 
-    return trouble in (DATABASE_UNWRITABLE, DATABASE_WAITS)
+    return trouble in (DATABASE_UNWRITABLE, DATABASE_WAITS, STORE_SILENT)
 
 
 def _read_parts(invocation: Invocation) -> "Sequence[Health]":
     from sora.servers.admin_api.health import get_health
 
-    return invocation.call(get_health).parts
+    return _read_proxy_parts(invocation) if invocation.is_on_proxy else invocation.call(get_health).parts
 
 
 def _describe_part(part: "Health") -> str:
@@ -95,41 +100,48 @@ def _wrap_details(rows: list[tuple[str, str]]) -> list[tuple[str, str]]:
     ]
 
 
-def _find_problem(configuration: Configuration) -> str:
+def _ask_servers(configuration: Configuration, request: ProcessRequest[NoDetails, A]) -> list[A]:
+    """Return the answers of this host's servers. An operation would make them load the HTTP API, only for a probe."""
     try:
-        [trouble] = send_control_request(configuration.embedded.state, HEALTH, NoDetails())
+        return send_control_request(configuration.embedded.state, request, NoDetails())
     except ServerNotRunning as error:
         exit_with_error(error)
     except ControlRequestRefused as error:
         exit_refused(str(error))
-    return trouble
 
 
-def _describe_cluster(invocation: Invocation) -> str:
+def _join_reasons(reasons: list[str]) -> str:
+    return "; ".join(dict.fromkeys(filter(None, reasons)))
+
+
+def _print_summary(configuration: Configuration) -> None:
+    """Print the state of a server that serves."""
+    state = configuration.embedded.state
+    impairment = ""
+    # The running server may have an earlier version or configuration.
+    with suppress(ServerNotRunning, ControlRequestRefused):
+        impairment = _join_reasons(send_control_request(state, IMPAIRMENT, NoDetails()))
+    print_text(f"degraded: {impairment}" if impairment else "ok")
+    if configuration.cluster.enabled:
+        with suppress(ServerNotRunning, ControlRequestRefused):
+            print_text(f"cluster: {describe_cluster(send_control_request(state, CLUSTER_STATUS, NoDetails())[0])}")
+
+
+def _read_proxy_parts(invocation: Invocation) -> "Sequence[Health]":
+    """Return the parts that a host without a store has."""
+    from sora.servers.admin_api.health import Health, Status, judge_cluster
+    from sora.servers.admin_api.proxies import list_backends
+
+    backends = invocation.call_proxies(list_backends).backends
+    troubles = [
+        f"{row.backend} is {row.state}: {row.trouble}" for row in backends if row.state not in ("serves", "drained")
+    ]
+    summary = f"{sum(row.state == 'serves' for row in backends)} of {len(backends)} serve"
+    parts = [
+        Health("backends", True, _join_reasons([summary, *troubles]), Status.DEGRADED if troubles else Status.HEALTHY)
+    ]
     configuration = invocation.load_configuration()
-    if configuration.admin_cli.addr is not None:
-        return invocation.run_with_api(_describe_remote_cluster, database=False)
-    if not configuration.cluster.enabled:
-        return "off"
-    # An operation would make a server load the HTTP API, only for the health check of its container.
-    try:
-        [status] = send_control_request(configuration.embedded.state, CLUSTER_STATUS, NoDetails())
-    except (ServerNotRunning, ControlRequestRefused) as error:
-        return str(error)
-    return _format_cluster(status["others"], status["leader"])
-
-
-async def _describe_remote_cluster(api: "OperationCaller") -> str:
-    from sora.servers.admin_api.cluster import get_cluster_status
-
-    try:
-        status = await api(get_cluster_status)
-    except Impossible:
-        return "off"
-    except SoraError as error:
-        return str(error)
-    return _format_cluster(status.others, status.leader)
-
-
-def _format_cluster(others: int, leader: str) -> str:
-    return f"on; {others} other nodes; leader: {leader or 'none'}"
+    if configuration.cluster.enabled:
+        status, detail = judge_cluster(_ask_servers(configuration, CLUSTER_STATUS)[0])
+        parts.append(Health("cluster", True, detail, status))
+    return parts

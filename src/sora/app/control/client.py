@@ -6,7 +6,7 @@ import os
 import socket
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from sora.core.errors import Temporary
 from sora.core.process_requests import HEALTH, A, D, NoDetails, ProcessRequest
@@ -59,37 +59,55 @@ def _pin_socket_path(path: Path) -> Iterator[str]:
 def send_control_request(
     state: Path, request: ProcessRequest[D, A], details: D, *, timeout: float | None = ANSWER_TIMEOUT
 ) -> list[A]:
-    """Send a request to the running server, and return the answers of its processes.
+    """Send a request to the servers that run with a state directory, and return the answers of their processes.
 
-    Raises `ServerNotRunning` and `ControlRequestRefused`.
+    Raises `ServerNotRunning` if none runs or one does not answer, and `ControlRequestRefused` if all refuse.
     """
     request_line = json.dumps(request.make_message(details)).encode() + b"\n"
-    try:
-        with (
-            _pin_socket_path(state / SOCKET_NAME) as path,
-            socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as line,
-        ):
-            line.settimeout(timeout)
-            line.connect(path)
-            line.sendall(request_line)
-            with line.makefile("rb") as answers:
-                answer = json.loads(answers.readline() or b'{"error": "the server hung up"}')
-    except PermissionError:
-        raise ServerNotRunning(f"{state / SOCKET_NAME}: only the server's account and root may ask it") from None
-    except OSError as error:
-        if isinstance(error, FileNotFoundError | ConnectionRefusedError):
-            raise ServerNotRunning(f"the server does not run: nothing listens at {state / SOCKET_NAME}") from None
-        raise ServerNotRunning(f"no server answers at {state / SOCKET_NAME}: {error.strerror or error}") from None
-    if "error" in answer:
-        raise ControlRequestRefused(str(answer["error"]))
-    process_answers: list[A] = answer["answers"]
-    return process_answers
+    replies: list[dict[str, Any]] = []
+    missed: list[str] = []
+    for path in _list_sockets(state):
+        try:
+            replies.append(_exchange_lines(path, request_line, timeout))
+        except (FileNotFoundError, ConnectionRefusedError):
+            continue
+        except PermissionError:
+            missed.append(f"{path}: only the server's account and root may ask it")
+        except OSError as error:
+            missed.append(f"no server answers at {path}: {error.strerror or error}")
+        if request.is_for_one_server:
+            break
+    if missed:
+        raise ServerNotRunning("; ".join(missed) + ("; the other servers of this host were reached" if replies else ""))
+    if not replies:
+        raise ServerNotRunning(f"the server does not run: nothing listens at {state / SOCKET_NAME}")
+    # A plugin refuses what concerns only the others, such as a backend of another protocol.
+    if all("error" in reply for reply in replies):
+        raise ControlRequestRefused(str(replies[0]["error"]))
+    return [answer for reply in replies for answer in reply.get("answers", ())]
+
+
+def _list_sockets(state: Path) -> list[Path]:
+    """Return the control socket of `twistd sora`, and those of the plugins that run one type of servers."""
+    paths = [state / SOCKET_NAME]
+    with contextlib.suppress(OSError):
+        paths += sorted(state.glob(f"{SOCKET_NAME}-*"))
+    return paths
+
+
+def _exchange_lines(path: Path, request_line: bytes, timeout: float | None) -> Any:
+    with _pin_socket_path(path) as pinned, socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as line:
+        line.settimeout(timeout)
+        line.connect(pinned)
+        line.sendall(request_line)
+        with line.makefile("rb") as answers:
+            return json.loads(answers.readline() or b'{"error": "the server hung up"}')
 
 
 def find_server_problem(state: Path) -> str | None:
     """Return why the server does not serve, or cannot be asked; None if it serves."""
     try:
-        [problem] = send_control_request(state, HEALTH, NoDetails())
+        problems = send_control_request(state, HEALTH, NoDetails())
     except (ServerNotRunning, ControlRequestRefused) as error:
         return str(error)
-    return problem or None
+    return next(filter(None, problems), None)

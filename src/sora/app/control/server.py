@@ -32,9 +32,14 @@ class ControlSocketServer:
 
     log = Logger()
 
-    def __init__(self, state: Path, handle_request: RequestHandler, reactor: Reactor) -> None:
-        """`handle_request` returns the answers to a request; it raises `ValueError` or `SoraError` for a failure."""
-        self.path = state / SOCKET_NAME
+    def __init__(
+        self, state: Path, handle_request: RequestHandler, reactor: Reactor, *, only: str | None = None
+    ) -> None:
+        """`handle_request` returns the answers to a request; it raises `ValueError` or `SoraError` for a failure.
+
+        `only` is the type of servers that a plugin such as `sora-imap-proxy` runs. Each has a socket of its own.
+        """
+        self.path = state / (SOCKET_NAME if only is None else f"{SOCKET_NAME}-{only}")
         self.handle_request = handle_request
         self._reactor = reactor
         self._port: IListeningPort | None = None

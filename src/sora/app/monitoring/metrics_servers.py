@@ -28,6 +28,7 @@ class MetricsServers:
         reactor: Reactor,
         *,
         only: str | None = None,
+        get_impairment: Callable[[], str] = str,
     ) -> None:
         """Build the servers; `start` opens their sockets.
 
@@ -41,6 +42,7 @@ class MetricsServers:
                 lambda: aio.start(render_metrics()),
                 lambda: aio.start(check_health()),
                 clock=reactor,
+                get_impairment=get_impairment,
                 api_key=server.api_key.reveal() if server.api_key is not None else None,
             )
             connection_limits = HttpConnectionLimits(

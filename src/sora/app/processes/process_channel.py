@@ -30,6 +30,10 @@ CONNECTIONS: Final = b"CONNECTIONS"
 BACKEND: Final = b"BACKEND"
 WORKER_FACTS: Final = SIGN_IN, CONNECTIONS, BACKEND
 """What a worker reports to the others: a fact of its throttle, its connection counts, the state of a backend."""
+READINESS: Final = b"READINESS"
+NODE_CHANGED: Final = b"NODE-CHANGED"
+NODE_FACTS: Final = READINESS, NODE_CHANGED
+"""What the parent reports to the workers: the end of their greetings, and that another node's state has changed."""
 CHANGED: Final = b"CHANGED"
 STARTED: Final = b"STARTED"
 READY: Final = b"READY"

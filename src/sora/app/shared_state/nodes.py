@@ -1,5 +1,6 @@
 """This server as a node of its cluster (`[cluster]`). Without a cluster, nothing is published or received."""
 
+import json
 import secrets
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -17,13 +18,24 @@ from sora.app.shared_state.connections import ConnectionTally
 from sora.app.shared_state.decisions import DecisionFacts
 from sora.app.shared_state.sign_ins import SignInFacts
 from sora.auth.throttle import ThrottleFact
-from sora.cluster.kinds import BACKEND, CONNECTIONS, DECISION, KICK, SIGN_IN, FactKind
+from sora.cluster.kinds import BACKEND, CONNECTIONS, DECISION, KICK, READINESS, SIGN_IN, FactKind
 from sora.cluster.ledger import ClusterFact
 from sora.config.cluster import ClusterSection
 from sora.config.model import Configuration
 from sora.config.secret import decode_key
 from sora.core.errors import ConfigurationInvalid
-from sora.core.process_requests import CONNECTIONS_KICK, ConnectionFilter, KnownNode, NodeStatus, RequestMessage
+from sora.core.process_requests import (
+    CONNECTIONS_COUNT,
+    CONNECTIONS_KICK,
+    CONNECTIONS_LIST,
+    ConnectionFilter,
+    ConnectionListing,
+    KnownNode,
+    NodeAnswers,
+    NodeStatus,
+    RequestMessage,
+)
+from sora.core.readiness import NodeState, Readiness
 
 if TYPE_CHECKING:
     # A server without a cluster does not import ZeroMQ: that saves memory.
@@ -31,6 +43,8 @@ if TYPE_CHECKING:
 
 REPEAT_INTERVAL: Final = 60.0
 """Seconds."""
+LISTING_MAX: Final = 200_000
+"""Bytes of connections in the answer to another node, which must fit into one message."""
 
 
 def make_cluster_settings(section: ClusterSection, hostname: str) -> "ClusterSettings":
@@ -57,6 +71,24 @@ def make_cluster_settings(section: ClusterSection, hostname: str) -> "ClusterSet
 def _parse_peer(peer: str, usual: int) -> tuple[str, int]:
     host, _, port = peer.rpartition(":") if not peer.endswith("]") and ":" in peer else (peer, "", "")
     return host.strip("[]"), int(port or usual)
+
+
+def _name_stores(configuration: Configuration) -> str:
+    """Return a text that is the same on nodes with the same mail, whose routes to it may differ; empty if unknown."""
+    if configuration.database is None or configuration.s3 is None or not configuration.uses_mail_storage():
+        return ""
+    return f"{configuration.database.name} {configuration.s3.bucket} {configuration.s3.prefix}"
+
+
+def _shorten_listings(listings: list[ConnectionListing | None]) -> None:
+    """Remove the connections beyond `LISTING_MAX`. The totals still count them."""
+    size = 0
+    for listing in filter(None, listings):
+        for index, connection in enumerate(listing["connections"]):
+            size += len(json.dumps(connection))
+            if size > LISTING_MAX:
+                del listing["connections"][index:]
+                break
 
 
 class ClusterNodes:
@@ -91,6 +123,7 @@ class ClusterNodes:
         self._forward_fact = forward_fact
         self._unavailable_backends: set[tuple[str, str]] = set()
         """Backends that do not answer this node."""
+        self._store_name = _name_stores(configuration)
         self._repeat_timer: IDelayedCall | None = None
         self._section = configuration.cluster
         self._settings = None
@@ -121,6 +154,7 @@ class ClusterNodes:
 
             node = LocalNode(self._settings, self._reactor)
             node.add_follower(self._handle_fact)
+            node.questions.find_answer = self._answer_other_node
             node.start()
             self.node = node
             self._decisions.load_and_publish()
@@ -172,6 +206,26 @@ class ClusterNodes:
         elif self.publish_sign_in is not None:
             self.publish_sign_in(ThrottleFact.from_list(fact))
 
+    def publish_readiness(self, readiness: Readiness) -> None:
+        """Tell the other nodes whether this one can serve."""
+        value = {"state": readiness.state.value, "reason": readiness.reason, "stores": self._store_name}
+        self._publish_fact(READINESS, "node", value)
+
+    def _read_readiness_facts(self) -> dict[str, dict[str, str]]:
+        """Return what the living nodes have published by `publish_readiness`, by their names."""
+        if self.node is None:
+            return {}
+        living = {claim.name for claim in self.node.membership.living_nodes}
+        return {fact.node: fact.value for fact in self.node.ledger.list_facts(READINESS) if fact.node in living}
+
+    @property
+    def has_ready_twin(self) -> bool:
+        """Whether a node with the same stores is ready."""
+        return bool(self._store_name) and any(
+            fact["state"] == NodeState.READY.value and fact["stores"] == self._store_name
+            for fact in self._read_readiness_facts().values()
+        )
+
     def _publish_backend_state(self, protocol: str, backend: str, is_unavailable: bool) -> None:
         """Tell other nodes that a backend went away or is back, so that they check it."""
         failing_backend = protocol, backend
@@ -190,6 +244,8 @@ class ClusterNodes:
             elif fact.kind == BACKEND.name:
                 protocol, _, backend = fact.key.partition(" ")
                 self._forward_fact(process_channel.BACKEND, [protocol, backend, fact.value is not None])
+            elif fact.kind == READINESS.name:
+                self._forward_fact(process_channel.NODE_CHANGED, fact.node)
             elif fact.kind == KICK.name:
                 # Connections that were opened after the request stay.
                 conditions: ConnectionFilter = fact.value
@@ -216,6 +272,31 @@ class ClusterNodes:
             raise ValueError("this server is in no cluster: [cluster] is not enabled")
         return self.node
 
+    async def ask_other_nodes(self, request: RequestMessage) -> NodeAnswers:
+        """Return what the workers of the other nodes answer. Raises as `describe_status`."""
+        node = self._require_node()
+        members = [member.claim for member in node.membership.others.values() if member.claim.is_alive]
+        missing = dict.fromkeys([*node.list_dead_nodes(), *node.list_unmet_peers()])
+        return {"node": node.settings.node_id, "others": missing | await node.questions.ask_nodes(members, request)}
+
+    async def _answer_other_node(self, request: RequestMessage) -> list[Any] | None:
+        if CONNECTIONS_COUNT.matches(request):
+            return await self._run_in_processes(request)
+        if not CONNECTIONS_LIST.matches(request):
+            return None
+        listings = await self._run_in_processes(request)
+        _shorten_listings(listings)
+        return listings
+
+    def _list_troubles(self, node: "LocalNode") -> list[str]:
+        if node.membership.rival is not None:
+            return [f"the node at {node.membership.rival.address} has the same name"]
+        troubles = node.list_joining_troubles()
+        if dead := node.list_dead_nodes():
+            troubles.append(f"no answer from {', '.join(dead)}: down, or cut off by a network partition")
+        facts = sorted(self._read_readiness_facts().items())
+        return troubles + [f"{name} is {fact['state']}: {fact['reason']}" for name, fact in facts if fact["reason"]]
+
     def leave_cluster(self) -> None:
         """Leave the cluster until the next start. Raises as `describe_status`."""
         self._require_node().leave()
@@ -231,7 +312,7 @@ class ClusterNodes:
             "node": node.settings.node_id,
             "address": node.own_address,
             "state": "refused" if rival is not None else membership.own_claim.state.name.lower(),
-            "trouble": "" if rival is None else f"the node at {rival.address} has the same name",
+            "trouble": "; ".join(self._list_troubles(node)),
             "leader": membership.leader,
             "others": self.other_node_count,
             "strain": membership.strain,
@@ -241,6 +322,7 @@ class ClusterNodes:
     def list_members(self) -> list[KnownNode]:
         """Return all nodes that this one knows. Raises as `describe_status`."""
         membership = self._require_node().membership
+        facts = self._read_readiness_facts()
         claims = [membership.own_claim, *(claim.claim for claim in membership.others.values())]
         return [
             {
@@ -249,6 +331,7 @@ class ClusterNodes:
                 "state": claim.state.name.lower(),
                 "leads": claim.name == membership.leader,
                 "answers_here": claim is membership.own_claim,
+                "readiness": facts.get(claim.name, {}).get("state", ""),
             }
             for claim in sorted(claims, key=lambda claim: claim.name)
         ]

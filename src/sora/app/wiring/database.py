@@ -14,6 +14,7 @@ from sora.aio import Reactor
 from sora.app.processes.connection_budget import count_needed_connections, fit_into_database
 from sora.app.wiring.closers import Closers, close_all
 from sora.app.wiring.state_directory import require_state
+from sora.config.host_role import HostRole, find_host_role, make_proxy_refusal
 from sora.config.model import Configuration
 from sora.config.secret import Secret
 from sora.config.storage import DatabaseSection
@@ -59,6 +60,7 @@ async def find_or_start_database(
         suffix = f"-{configuration.selected_cell}" if configuration.selected_cell else ""
         timeline_file = configuration.embedded.state.absolute() / f"{TIMELINE_FILE}{suffix}"
         return attrs.evolve(make_database_settings(configuration.database), timeline_file=str(timeline_file))
+    _refuse_on_proxy(configuration)
     embedded = EmbeddedPostgres(
         configuration.embedded.state,
         reactor=reactor,
@@ -84,6 +86,11 @@ async def find_or_start_database(
     )
 
 
+def _refuse_on_proxy(configuration: Configuration) -> None:
+    if find_host_role(configuration) is HostRole.PROXY:
+        raise make_proxy_refusal()
+
+
 async def find_command_database(configuration: Configuration, reactor: Reactor, closers: Closers) -> DatabaseSettings:
     """Return how a command reaches the database: an embedded one is the running server's, or runs until `closers`.
 
@@ -91,7 +98,10 @@ async def find_command_database(configuration: Configuration, reactor: Reactor, 
     """
     configuration.require_references("database")
     if configuration.database is None:
-        require_state(configuration.embedded.state)
+        _refuse_on_proxy(configuration)
+        # A proxy's self-signed certificate is no sign of a store, unless the configuration has the mail elsewhere.
+        has_mail_elsewhere = configuration.s3 is not None or configuration.storage.objects is not None
+        require_state(configuration.embedded.state, counts_certificate=has_mail_elsewhere)
     return await find_or_start_database(configuration, reactor, closers, serving=False)
 
 

@@ -69,6 +69,8 @@ class ListenerGroup:
         self._proxies_by_server: dict[str, TrustedProxies] = {}
         self.hostname = find_hostname(configuration)
         self.remote_counts = RemoteConnectionCounts()
+        self.readiness_note = ""
+        """The end of all greetings; see `Readiness.format_note`."""
         self.timer_wheel = TimerWheel(reactor)
         self.listeners: dict[str, ServerListener] = {}
         self.server_kinds: dict[str, ServerKind] = {}
@@ -197,6 +199,7 @@ class ListenerGroup:
             certificate_fields=configuration.auth.certificate_fields if signs_in and server.tls_verify != "off" else (),
             trusted_networks=configuration.trusted_networks(server),
             proxies=self._find_trusted_proxies(server),
+            get_readiness_note=lambda: self.readiness_note,
         )
 
     def _find_trusted_proxies(self, server: ServerSection) -> TrustedProxies | None:

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any, Final
 import attrs
 from twisted.internet.defer import Deferred, succeed
 
-from sora import aio
 from sora.aio import Reactor
 from sora.app.processes import process_channel
 from sora.app.shared_state.connections import ConnectionCountReporter
@@ -27,7 +26,7 @@ from sora.net.outgoing import TlsClient, make_client_context
 from sora.servers.imap.services import normalize_capabilities
 from sora.servers.lmtp import IDLE_TIMEOUT, PRIVATE_NETWORKS
 from sora.servers.proxy.assigned_accounts import AssignedAccounts
-from sora.servers.proxy.backend import Backend
+from sora.servers.proxy.backend import Backend, BackendState
 from sora.servers.proxy.backend_health import BackendHealth
 from sora.servers.proxy.http import HttpDialogue, HttpProxyFactory, HttpProxyServices
 from sora.servers.proxy.imap import ImapProxyFactory, ImapProxyServices
@@ -51,7 +50,7 @@ HTTP_IDLE_TIMEOUT: Final = 300.0
 """Seconds of silence after which a connection to the user API ends; a client that waits for events gets data more
 often.
 """
-CHECK_INTERVAL: Final = 10.0
+CHECK_INTERVAL: Final = 3.0
 """Seconds between two checks of a backend that answers."""
 DEFAULT_PORTS: Final = {
     "imap_proxy": (143, 993),
@@ -129,6 +128,13 @@ class ProxyListeners(ListenerGroup):
             self.authenticator.throttle.apply_fact(ThrottleFact.from_list(fact))
         elif kind == process_channel.CONNECTIONS:
             self.remote_counts.update_counts(*fact)
+        elif kind == process_channel.READINESS:
+            self.readiness_note = fact
+        elif kind == process_channel.NODE_CHANGED:
+            # Gossip does not know under which names the node is a backend.
+            for _, pool, health in self._watched_pools.values():
+                for backend in pool.all_backends:
+                    health.recheck_backend(backend)
         else:
             self._recheck_backend(*fact)
 
@@ -160,7 +166,7 @@ class ProxyListeners(ListenerGroup):
         for _, pool, health in self._watched_pools.values():
             for backend in pool.all_backends:
                 if (pool.protocol, str(backend)) == (protocol, name) and backend.is_unavailable != is_unavailable:
-                    aio.start(health.check_backend(backend))
+                    health.recheck_backend(backend)
 
     def undrain_backend(self, backend: str) -> None:
         """Let a backend take new sessions again. Raises `ValueError` as `drain_backend`."""
@@ -188,8 +194,17 @@ class ProxyListeners(ListenerGroup):
     def check_backends(self) -> str:
         """Return why no session can be served, or an empty text if at least one backend answers."""
         backends = [backend for pool in self.pools.values() for backend in pool.backends]
-        serving = any(not (backend.is_unavailable or backend.is_draining) for backend in backends)
-        return "" if serving or not backends else "no backend of the proxies answers"
+        answering = [backend for backend in backends if not (backend.is_unavailable or backend.is_draining)]
+        if not backends or any(backend.takes_passwords for backend in answering):
+            return ""
+        return "no backend accepts passwords from this proxy" if answering else "no backend of the proxies answers"
+
+    def check_each_proxy(self) -> str:
+        """Return which proxy has no backend that serves, or an empty text."""
+        for pool in self.pools.values():
+            if all(backend.is_draining or backend.state is not BackendState.SERVES for backend in pool.all_backends):
+                return f"no backend of the {pool.protocol} proxy is ready"
+        return ""
 
     # ------------------------------------------------------------ the services of each proxy
 

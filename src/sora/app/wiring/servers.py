@@ -155,7 +155,9 @@ class MailListeners(ProxyListeners):
         # Most servers have no user API, so they do not import it.
         from sora.servers.user_api.factory import UserApiFactory
 
-        web = self.user_apis[server.name] = UserApiFactory(self._make_user_api(server), self._reactor)
+        web = self.user_apis[server.name] = UserApiFactory(
+            self._make_user_api(server), self._reactor, lambda: self.readiness_note
+        )
         return web
 
     def apply_configuration(self, configuration: Configuration) -> None:

@@ -58,10 +58,10 @@ def choose_state_directory(
     return configuration.with_state_directory(state_here)
 
 
-def require_state(state: Path) -> None:
+def require_state(state: Path, *, counts_certificate: bool = True) -> None:
     """Raise `NothingKept` unless a server has stored something in a state directory."""
     try:
-        held = has_state(state)
+        held = has_state(state, counts_certificate=counts_certificate)
     except OSError as error:
         raise ConfigurationInvalid([f"state directory {state}: {error.strerror}"]) from None
     if not held:

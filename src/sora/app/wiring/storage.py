@@ -26,6 +26,7 @@ from sora.app.wiring.database import (
 )
 from sora.app.wiring.objects import OnOutage, make_key_ring, mark_state, open_objects, try_multipart_abort
 from sora.app.wiring.state_directory import require_state
+from sora.config.host_role import HostRole, find_host_role, make_proxy_refusal
 from sora.config.model import Configuration
 from sora.core.errors import ConfigurationInvalid, DatabaseUnavailable, SoraError
 from sora.core.ids import MailboxId
@@ -89,6 +90,8 @@ class OpenStorage:
     """Whether this is a server's own storage. Commands and the storage of other cells have no caches."""
     change_page: ChangePage | None = None
     """The memory in which the processes of the server share changes."""
+    has_objects: bool = True
+    """False for a command on a proxy, whose own directory is not where the backends look for mail."""
     has_packs: bool = False
     """Whether the server stores small bodies in packs."""
     _fork_server: socket.socket | None = None
@@ -112,6 +115,8 @@ class OpenStorage:
     def objects(self) -> PackStore:
         """The object store. Raises `ConfigurationInvalid` if secrets are missing or no server has used it."""
         configuration, serving = self.configuration, self.is_serving
+        if not self.has_objects:
+            raise make_proxy_refusal("object store")
         if serving:
             mark_state(configuration)
         else:
@@ -329,11 +334,17 @@ async def open_storage(
         raise
 
 
-async def open_for_administration(configuration: Configuration, reactor: Reactor) -> OpenStorage:
+async def open_for_administration(
+    configuration: Configuration, reactor: Reactor, *, only_certificates: bool = False
+) -> OpenStorage:
     """Open the storage for a command, and bring its schema up to date first.
 
+    A command that needs `only_certificates` may use the store of a proxy.
     Raises as `open_storage`, and as `find_command_database`.
     """
+    role = HostRole.STORE if only_certificates else find_host_role(configuration)
+    if not role.has_accounts:
+        raise make_proxy_refusal()
     closers: Closers = []
     try:
         # Commands of administrators have no time limit.
@@ -344,7 +355,9 @@ async def open_for_administration(configuration: Configuration, reactor: Reactor
     except BaseException:
         await close_all(closers)
         raise
-    return OpenStorage(store, configuration, settings, reactor, closers, examined, cells, users)
+    return OpenStorage(
+        store, configuration, settings, reactor, closers, examined, cells, users, has_objects=role is HostRole.STORE
+    )
 
 
 async def open_for_parent(

@@ -181,9 +181,9 @@ class LmtpCore(Generic[T]):
 
     # ------------------------------------------------------------ conversation
 
-    def make_greeting(self) -> bytes:
-        """Return the greeting."""
-        return reply(220, "", f"{self._hostname} LMTP sora")
+    def make_greeting(self, note: str = "") -> bytes:
+        """Return the greeting, which ends with a note."""
+        return reply(220, "", f"{self._hostname} LMTP sora{note}")
 
     def restart(self) -> bytes:
         """Reset the session, but keep octets that were sent ahead; return the greeting."""

@@ -232,6 +232,8 @@ class ApiServices:
     list_certificate_files: Callable[[], Collection["Path"]] = tuple
     """Returns the files with certificates that the configuration names."""
     load_backup_setup: Callable[[], "BackupSetup"]
+    has_database: bool = True
+    """False in a command that only asks the running server."""
     sealed: bool = False
     """Whether objects are encrypted, and therefore longer than their bodies."""
     backend_names: Collection[str] = ()

@@ -40,6 +40,8 @@ class ClusterMember:
     leads: bool
     answers_here: bool
     """Whether this is the node that answers."""
+    readiness: str = ""
+    """`ready`, `degraded` or `unready`; empty for a node that is gone or has an earlier version."""
 
 
 @attrs.frozen
@@ -52,14 +54,14 @@ class ClusterMembers:
 @OPERATIONS.add("GET", "/cluster/status", in_domain=False)
 async def get_cluster_status(caller: AdministrationCaller, command: NoParameters) -> ClusterStatus:
     """Show the state of this node in its cluster."""
-    [status] = await caller.services.ask_processes(CLUSTER_STATUS, NoDetails())
+    status, *_ = await caller.services.ask_processes(CLUSTER_STATUS, NoDetails())
     return ClusterStatus(**status)
 
 
 @OPERATIONS.add("GET", "/cluster/members", in_domain=False)
 async def list_cluster_members(caller: AdministrationCaller, command: NoParameters) -> ClusterMembers:
     """List the nodes that this node knows."""
-    [members] = await caller.services.ask_processes(CLUSTER_MEMBERS, NoDetails())
+    members, *_ = await caller.services.ask_processes(CLUSTER_MEMBERS, NoDetails())
     return ClusterMembers(tuple(ClusterMember(**member) for member in members))
 
 

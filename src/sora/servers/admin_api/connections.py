@@ -1,12 +1,22 @@
-"""Operations that list and end the connections of users to this server."""
+"""Operations that list and end the connections of users, on all nodes of the cluster."""
 
+from collections import Counter
 from typing import Any, cast
 
 import attrs
 
 from sora.auth.usable_credentials import PROTOCOLS
 from sora.core.errors import Temporary
-from sora.core.process_requests import CONNECTIONS_COUNT, CONNECTIONS_KICK, CONNECTIONS_LIST, ConnectionFilter
+from sora.core.process_requests import (
+    ASK_OTHER_NODES,
+    CONNECTIONS_COUNT,
+    CONNECTIONS_KICK,
+    CONNECTIONS_LIST,
+    A,
+    ConnectionFilter,
+    NodeQuestion,
+    ProcessRequest,
+)
 from sora.servers.admin_api.caller import ADDRESS, PAGE_SIZE_DEFAULT, AdministrationCaller, OneAccount
 from sora.servers.admin_api.throttle import NETWORK
 from sora.servers.http.operation import NoParameters, OperationList, RequiredMembers, body, query
@@ -37,16 +47,19 @@ class Connection:
     protocol: str
     peer: str
     session: str
+    node: str = ""
+    """The node that serves it; empty without a cluster."""
 
 
 @attrs.frozen
 class Connections:
-    """Connections to the server that answers, and their total number."""
+    """Connections to the nodes of the cluster, and their total number."""
 
     connections: tuple[Connection, ...]
     total: int
     complete: bool
-    """Whether all processes of the server have answered."""
+    """Whether all nodes and all their processes have answered."""
+    missing_nodes: tuple[str, ...] = ()
 
 
 @attrs.frozen
@@ -65,50 +78,84 @@ def _make_filters(caller: AdministrationCaller, **chosen: str | None) -> Connect
     return cast(ConnectionFilter, domain | {name: value for name, value in chosen.items() if value is not None})
 
 
+async def _ask_all_nodes(
+    caller: AdministrationCaller, request: ProcessRequest[ConnectionFilter, A | None], filters: ConnectionFilter
+) -> tuple[list[tuple[str, A]], list[str]]:
+    """Return the answer of each worker with its node, and the nodes of which an answer is missing."""
+    own_answers = await caller.services.ask_processes(request, filters)
+    by_node: dict[str, list[A | None]] = {"": own_answers}
+    if caller.services.configured.features.get("cluster"):
+        # Several plugins of one host are several nodes, and `own_answers` has them all.
+        local = await caller.services.ask_processes(
+            ASK_OTHER_NODES, NodeQuestion(request=request.make_message(filters))
+        )
+        local_names = [reply["node"] for reply in local]
+        by_node = {local_names[0]: own_answers}
+        by_node |= {name: answers or [None] for name, answers in local[0]["others"].items() if name not in local_names}
+    given = [(node, answer) for node, answers in by_node.items() for answer in answers if answer is not None]
+    return given, sorted(node or caller.services.hostname for node, answers in by_node.items() if None in answers)
+
+
+async def _find_main_address(caller: AdministrationCaller, email: str | None) -> str | None:
+    """Return the address under which an account's connections are known. A proxy cannot resolve aliases."""
+    if email is None or not caller.services.has_database:
+        return email
+    return (await caller.find_account(email)).address
+
+
 @OPERATIONS.add("GET", "/connections")
 async def list_connections(caller: AdministrationCaller, command: ListConnections) -> Connections:
-    """List the connections to this server. `session` names them in the log."""
-    name = None if command.email is None else (await caller.find_account(command.email)).address
+    """List the connections to all nodes. `session` names them in the log."""
+    name = await _find_main_address(caller, command.email)
     filters = _make_filters(caller, name=name, protocol=command.protocol, network=command.address)
-    answers = await caller.services.ask_processes(CONNECTIONS_LIST, filters)
-    connections = [Connection(**connection) for answer in answers if answer for connection in answer["connections"]]
-    total = sum(answer["total"] for answer in answers if answer)
-    return Connections(tuple(connections[: command.limit]), total, None not in answers)
+    answers, missing = await _ask_all_nodes(caller, CONNECTIONS_LIST, filters)
+    rows = [Connection(**row, node=node) for node, answer in answers for row in answer["connections"]]
+    # A proxy and its backend know one client's connection under the same session.
+    served = {row.session for row in rows if not row.protocol.endswith("_proxy")}
+    connections = [row for row in rows if not (row.protocol.endswith("_proxy") and row.session in served)]
+    total = sum(answer["total"] for _, answer in answers) - (len(rows) - len(connections))
+    return Connections(tuple(connections[: command.limit]), total, not missing, tuple(missing))
 
 
 @attrs.frozen
 class AccountConnections:
-    """Connections of one account to the server that answers."""
+    """Connections of one account to the nodes of the cluster."""
 
     email: str
     connections: tuple[Connection, ...]
     count: int
+    complete: bool = True
+    """Whether all nodes and all their processes have answered."""
+    missing_nodes: tuple[str, ...] = ()
 
 
 @OPERATIONS.add("GET", "/connections/user/{email}")
 async def list_account_connections(caller: AdministrationCaller, command: OneAccount) -> AccountConnections:
-    """List the connections of an account to this server."""
+    """List the connections of an account to all nodes."""
     row = await caller.find_account(command.email)
     listing = await list_connections(caller, ListConnections(email=row.address, limit=1_000))
-    return AccountConnections(row.address, listing.connections, listing.total)
+    return AccountConnections(row.address, listing.connections, listing.total, listing.complete, listing.missing_nodes)
 
 
 @attrs.frozen
 class ConnectionStats:
-    """The number of connections to the server that answers."""
+    """The number of connections to the nodes of the cluster."""
 
     total_connections: int
     connections_by_protocol: dict[str, int]
     complete: bool
-    """Whether all processes of the server have answered."""
+    """Whether all nodes and all their processes have answered."""
+    missing_nodes: tuple[str, ...] = ()
 
 
 @OPERATIONS.add("GET", "/connections/stats")
 async def get_connection_stats(caller: AdministrationCaller, command: NoParameters) -> ConnectionStats:
-    """Count the connections to this server with a signed-in user."""
-    answers = await caller.services.ask_processes(CONNECTIONS_COUNT, _make_filters(caller))
-    counted = {name: sum(answer.get(name, 0) for answer in answers if answer) for name in MAIL_PROTOCOLS}
-    return ConnectionStats(sum(counted.values()), counted, None not in answers)
+    """Count the connections to all nodes with a signed-in user."""
+    answers, missing = await _ask_all_nodes(caller, CONNECTIONS_COUNT, _make_filters(caller))
+    sums = sum((Counter(answer) for _, answer in answers), Counter[str]())
+    # A client counts at its proxy and at its backend, unless one of them is outside the cluster.
+    counted = {name: max(sums[name], sums[f"{name}_proxy"]) for name in MAIL_PROTOCOLS}
+    return ConnectionStats(sum(counted.values()), counted, not missing, tuple(missing))
 
 
 @attrs.frozen
@@ -133,15 +180,15 @@ class KickResult:
 
 @OPERATIONS.add("POST", "/connections/kick")
 async def kick_connections(caller: AdministrationCaller, command: Kick) -> KickResult:
-    """End connections: those of an account on all nodes, others on this server.
+    """End connections: those of an account on all nodes, others in the cluster.
 
     With an account alone, its sessions, push subscriptions and tokens end too. Programs with a password connect again.
     """
     email = command.email or command.user_email
-    row = None if email is None else await caller.find_account(email)
+    row = None if email is None or not caller.services.has_database else await caller.find_account(email)
     further = {"protocol": command.protocol, "network": command.address, "session": command.session}
     everywhere = row is not None and not any(further.values())
-    name = None if row is None else row.address
+    name = email if row is None else row.address
     try:
         ended = await caller.services.ask_processes(CONNECTIONS_KICK, _make_filters(caller, name=name, **further))
     except Temporary:

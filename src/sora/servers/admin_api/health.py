@@ -13,6 +13,7 @@ from pathlib import Path
 import attrs
 
 from sora.core.errors import SoraError, Temporary
+from sora.core.process_requests import CLUSTER_STATUS, NodeStatus, NoDetails, describe_cluster
 from sora.recovery.states import LAG_MAX, DatabaseState, explain_state, find_state
 from sora.servers.admin_api.caller import AdministrationCaller, ConfiguredServer
 from sora.servers.http.operation import NoParameters, OperationList, path
@@ -52,6 +53,7 @@ class Component(Enum):
     REPLICATION = "replication"
     USER_DIRECTORY = "user_directory"
     CELLS = "cells"
+    CLUSTER = "cluster"
 
 
 class Status(Enum):
@@ -229,6 +231,18 @@ async def _check_cells(caller: AdministrationCaller) -> tuple[Status, str]:
     return Status.HEALTHY, f"the cell directory answers; running moves: {len(moves)}"
 
 
+async def _check_cluster(caller: AdministrationCaller) -> tuple[Status, str]:
+    if not caller.services.configured.features.get("cluster"):
+        return Status.HEALTHY, "off"
+    status, *_ = await caller.services.ask_processes(CLUSTER_STATUS, NoDetails())
+    return judge_cluster(status)
+
+
+def judge_cluster(status: NodeStatus) -> tuple[Status, str]:
+    """Return the state of the component `cluster`, and its detail."""
+    return Status.DEGRADED if status["trouble"] else Status.HEALTHY, describe_cluster(status)
+
+
 _Finding = tuple[Status, str] | tuple[Status, str, BackupRisk | None]
 _CHECKS: dict[Component, Callable[[AdministrationCaller], Awaitable[_Finding]]] = {
     Component.DATABASE: _check_database,
@@ -243,6 +257,7 @@ _CHECKS: dict[Component, Callable[[AdministrationCaller], Awaitable[_Finding]]] 
     Component.REPLICATION: _check_replication,
     Component.USER_DIRECTORY: _check_user_directory,
     Component.CELLS: _check_cells,
+    Component.CLUSTER: _check_cluster,
 }
 
 
@@ -263,11 +278,15 @@ def _make_timeout_error() -> Exception:
 
 @OPERATIONS.add("GET", "/health/overview", in_domain=False)
 async def get_health(caller: AdministrationCaller, command: NoParameters) -> Overview:
-    """Show the state of storage, replication, queues, certificates, journal, backups, disk, directory and cells."""
+    """Show the state of all components, such as the storage, the queues, the backups and the cluster."""
     from sora import __version__, aio
 
     storage = caller.services.storage
-    optional = {Component.USER_DIRECTORY: storage.user_directory, Component.CELLS: storage.cell_router}
+    optional = {
+        Component.USER_DIRECTORY: storage.user_directory,
+        Component.CELLS: storage.cell_router,
+        Component.CLUSTER: caller.services.configured.features.get("cluster") or None,
+    }
     unused = [component for component, part in optional.items() if part is None]
     components = [one for one in Component if one not in unused]
     parts = tuple(await aio.gather([aio.start(_check_component(caller, component)) for component in components]))

@@ -70,8 +70,13 @@ class MetricsResponder:
         *,
         clock: IReactorTime,
         api_key: str | None,
+        get_impairment: Callable[[], str] = str,
     ) -> None:
-        """`find_trouble` returns the reason why no client can be served, or "". Only the metrics need the key."""
+        """`find_trouble` returns the reason why no client can be served, or "". Only the metrics need the key.
+
+        `get_impairment` returns the reason why the node is degraded, or "".
+        """
+        self._get_impairment = get_impairment
         self._metrics = GatheredText(render_metrics, clock)
         self._trouble = GatheredText(find_trouble, clock)
         self._expected_authorization = None if api_key is None else b"Bearer " + api_key.encode()
@@ -97,6 +102,8 @@ class MetricsResponder:
         if request.uri in READY_PATHS:
             trouble = await self._trouble.get_text()
             status = HTTPStatus.SERVICE_UNAVAILABLE if trouble else HTTPStatus.OK
+            if not trouble and (impairment := self._get_impairment()):
+                trouble = f"degraded: {impairment}"
             return HttpAnswer(status, f"{trouble or 'ok'}\n".encode(), TEXT_TYPE)
         if request.uri != METRICS_PATH:
             return HttpAnswer(HTTPStatus.NOT_FOUND, b"not found\n", TEXT_TYPE)

@@ -66,7 +66,9 @@ async def handle_id(session: ImapSession, command: commands.IdCommand) -> Comman
     client_fields = {key.lower(): value or "" for key, value in command.fields}
     if not all(key.startswith("x-") for key in client_fields):
         session.log.info("the client is {client}", event="client", client=services.describe_client(command.fields))
-    ja4 = session.client.ja4 or ("" if session.origin is None else session.origin.ja4)
+    # The TLS of a proxy's connection says nothing about its client.
+    is_proxied = session.has_named_client and "x-originating-ip" in client_fields
+    ja4 = (session.origin or UNKNOWN_ORIGIN).ja4 or ("" if is_proxied else session.client.ja4)
     news = session.recognize_client(
         services.ImapClientInfo(client_fields.get("name", ""), client_fields.get("version", ""), ja4)
     )

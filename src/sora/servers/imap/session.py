@@ -112,7 +112,9 @@ class ImapSession(ClientConnection[ImapInput]):
 
     async def greet(self) -> None:
         await self._wait_for_client_hello()
-        self.send(responses.greeting(self.capabilities, self.services.greeting))
+        self.send(
+            responses.greeting(self.capabilities, self.services.greeting + self.connection_limits.get_readiness_note())
+        )
 
     def answer_quick_command(self, data: bytes) -> bytes | None:
         return self._dispatch.answer_quick_command(self, data)
@@ -351,6 +353,9 @@ class ImapSession(ClientConnection[ImapInput]):
         self.stop_notifying()
         self.enabled = _NO_EXTENSIONS
         self.condstore = False
+        if self.origin is not None and self.origin.ja4:
+            # A proxy may use the connection for another client.
+            self.origin = attrs.evolve(self.origin, ja4="")
         self.framer.authenticated = False
         self.set_timeout(self.connection_limits.auth_idle_timeout)
 

@@ -1,9 +1,10 @@
 """A proxy's connection to a backend: exchanges lines until the client has signed in, then forwards all data."""
 
 import math
+import re
 import ssl
 from base64 import b64encode
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, Protocol
 
 import attrs
@@ -46,7 +47,16 @@ class NoBackendAvailable(Temporary):
 
 
 NO_BACKEND_TEXT: Final = "your mail cannot be reached for the moment, try again later"
-NO_PASSWORDS_TEXT: Final = "it accepts no passwords from us: set remote_tls, or let it trust this host"
+SILENT_TEXT: Final = "it does not answer"
+_TEMPORARY_ERROR: Final = re.compile(
+    rb"NO \[UNAVAILABLE\]|-ERR \[SYS/TEMP\]|NO \(TRYLATER\)|4[25]1[ -](?!4\.7\.)", re.I
+)
+_LIMIT_WORDS: Final = re.compile(rb"too many|maximum number|quota", re.I)
+
+
+def is_server_trouble(answer: bytes) -> bool:
+    """Tell whether an answer is a temporary error of the server. sora and Dovecot use these codes for limits too."""
+    return _TEMPORARY_ERROR.match(answer) is not None and _LIMIT_WORDS.search(answer) is None
 
 
 def format_for_log(text: bytes) -> str:
@@ -120,6 +130,7 @@ class BackendConnection(TwistedProtocol):
         "_is_spare",
         "_waiting",
         "backend",
+        "candidates",
         "connected",
         "expires_at",
         "on_lost",
@@ -129,7 +140,9 @@ class BackendConnection(TwistedProtocol):
         "wheel",
     )
 
-    def __init__(self, backend: Backend, wheel: TimerWheel) -> None:
+    def __init__(self, backend: Backend, wheel: TimerWheel, candidates: Sequence[Backend] = ()) -> None:
+        """`candidates` are all backends that have the mail of the connection's user."""
+        self.candidates = candidates
         self.transport: Any = None
         self.backend = backend
         self.wheel = wheel
@@ -279,6 +292,21 @@ class BackendConnection(TwistedProtocol):
         if self._client is not None:
             self._client.close_after_move()
 
+    @property
+    def has_better_backend(self) -> bool:
+        """Whether a new connection for the same user would go to a backend in a better state."""
+        return self.backend.find_outranked_since(self.candidates) < math.inf
+
+    def give_up(self, *, is_lasting: bool) -> None:
+        """Leave a backend while another one is better. A signed-in client stays unless that `is_lasting`."""
+        if not self.backend.is_silent:
+            if is_lasting and self._client is not None and not self._is_account_moved:
+                self.mark_moved()
+        elif is_lasting or self._client is None:
+            self._has_timed_out = True
+            self._end_reason = self._end_reason or SILENT_TEXT
+            self.transport.abortConnection()
+
     def pauseProducing(self) -> None:
         """Stop reading from the client, because the backend reads too slowly."""
         if self._client is not None:
@@ -324,6 +352,7 @@ class BackendConnection(TwistedProtocol):
 
     def connectionMade(self) -> None:
         self.backend.connections += 1
+        self.backend.sessions.add(self)
 
     def handshakeCompleted(self) -> None:  # noqa: N802  the transport calls it
         """Continue the exchange in TLS."""
@@ -332,6 +361,7 @@ class BackendConnection(TwistedProtocol):
             waiter.callback(None)
 
     def dataReceived(self, data: bytes) -> None:
+        self.backend.heard_at = self.wheel.now()
         if self._client is not None:
             self._client.forward_data(data)
             return
@@ -347,6 +377,7 @@ class BackendConnection(TwistedProtocol):
 
     def connectionLost(self, reason: Failure = _CLOSED_FAILURE) -> None:
         self.backend.connections -= not self._is_spare
+        self.backend.sessions.discard(self)
         self.expires_at = math.inf
         self.wheel.remove(self)
         self._confirmed = b""

@@ -17,6 +17,7 @@ from twisted.internet.defer import Deferred
 
 from sora.core.errors import AuthenticationFailed
 from sora.core.origin import ForwardedOrigin
+from sora.core.readiness import HTTP_FIELD, parse_readiness
 from sora.net.client_connection import ClientConnection, ClientConnectionFactory
 from sora.net.connection_limits import CloseReason, ConnectionLimits
 from sora.net.outgoing import TlsClient
@@ -50,11 +51,18 @@ class HttpDialogue:
         return False
 
     async def read_capabilities(self, link: BackendConnection) -> None:
-        """Send a request, to which any HTTP response is good. Raises `BackendUnavailable`."""
+        """Send a request, whose response takes the place of a greeting. Raises `BackendUnavailable`."""
         link.send(b"HEAD / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
         answer = await link.read_line()
         if not _STATUS.match(answer):
             raise BackendUnavailable(f"it does not serve HTTP: {format_for_log(answer)}")
+        while (field := await link.read_line()) and not field.lower().startswith(HTTP_FIELD):
+            pass
+        link.backend.record_readiness(parse_readiness(field))
+
+    def takes_passwords(self, capabilities: tuple[bytes, ...]) -> bool:
+        """Return True: HTTP has no capabilities that would tell."""
+        return True
 
     def find_mechanisms(self, capabilities: tuple[bytes, ...]) -> frozenset[str]:
         """Return nothing: HTTP uses no SASL."""
@@ -148,6 +156,8 @@ class HttpProxyConnection(ClientConnection[Event]):
         if self.leaving:
             return
         try:
+            if self._link is not None and self._link.has_better_backend:
+                await self._leave_backend()
             if self._link is None or pool.assigns_users:
                 user = user or _find_token_user(head)
             if self._link is not None and user and pool.assigns_users:
@@ -185,6 +195,9 @@ class HttpProxyConnection(ClientConnection[Event]):
         """Close the connection to the backend after its responses, unless it is the right one for a user."""
         if user == self._user and await self.services.pool.find_cell(user) == self._cell:
             return
+        await self._leave_backend()
+
+    async def _leave_backend(self) -> None:
         await self._wait_for_responses()
         link, self._link = self._link, None
         if link is not None:

@@ -17,7 +17,7 @@ from sora.observe import metrics
 from sora.protocols.imap import codes, commands, framer, responses, states
 from sora.protocols.imap.tokens import ArgumentCursor, ImapSyntaxError
 from sora.protocols.sasl.steps import SaslError
-from sora.protocols.wire import xclient
+from sora.protocols.wire import client_hello, xclient
 from sora.servers.proxy.backend_connection import (
     AnswerBoundaries,
     BackendConnection,
@@ -77,6 +77,8 @@ class ImapProxyConnection(ProxyConnection[Event]):
     __slots__ = ("_answer", "_boundaries", "_can_unauthenticate", "_fields", "_framer", "_login_line")
 
     services: ImapProxyServices
+    wants_client_hello = True
+    """The backends may have filters by the client's TLS fingerprint."""
 
     def __init__(self, services: ImapProxyServices) -> None:
         super().__init__(services)
@@ -109,6 +111,16 @@ class ImapProxyConnection(ProxyConnection[Event]):
                 self._login_line = data
                 return [PlainLogin(plain_login[1], plain_login[3].decode("ascii"), plain_login[5])]
         return [*self.login_framer.feed(data)]
+
+    def read_client_hello(self, data: bytes) -> bool:
+        """Parse the first octets of TLS, empty if the transport gives up; return True if no more are needed."""
+        try:
+            hello = client_hello.parse(data)
+        except ValueError:
+            return True
+        if hello is not None:
+            self.client = ForwardedOrigin(ja4=hello.ja4)
+        return hello is not None or not data
 
     def format_close_reason(self, why: CloseReason) -> bytes:
         return codes.format_close_reason(why.name, why.value)
@@ -269,8 +281,7 @@ class ImapProxyConnection(ProxyConnection[Event]):
         self.send(b"".join([line + b"\r\n" for line in untagged]) + b"%b %b\r\n" % (tag, tagged))
         ahead = b"" if self._framer is None else self._framer.take_remaining()
         self._framer, self._answer = None, ([], b"")
-        # The backend must not keep any data of this client for the next one.
-        self._can_unauthenticate = b" UNAUTHENTICATE" in tagged and not self.client.ja4
+        self._can_unauthenticate = b" UNAUTHENTICATE" in tagged
         self.join_backend(ahead)
 
     def handle_sign_out(self, link: BackendConnection, data: bytes) -> bool:

@@ -6,11 +6,12 @@ from functools import lru_cache
 from typing import Final
 
 from sora.core.origin import ForwardedOrigin
+from sora.core.readiness import parse_readiness
 from sora.net.outgoing import TlsClient
 from sora.protocols.imap import responses
 from sora.protocols.wire import xclient
+from sora.servers.proxy.backend import NO_PASSWORDS_TEXT
 from sora.servers.proxy.backend_connection import (
-    NO_PASSWORDS_TEXT,
     BackendConnection,
     BackendDeclined,
     BackendUnavailable,
@@ -56,6 +57,7 @@ class ImapDialogue:
             if greeting.upper().startswith(b"* BYE"):
                 raise BackendUnavailable(f"it refuses the connection: {format_for_log(greeting[6:])}")
             raise BackendUnavailable(f"it does not greet as an IMAP server: {format_for_log(greeting)}")
+        link.backend.record_readiness(parse_readiness(greeting))
         if tls_client is None:
             # Capabilities from before TLS must not be used after it (RFC 3501 6.2.1).
             return self._store_capabilities(link, _CAPABILITY_CODE.match(greeting))
@@ -81,6 +83,10 @@ class ImapDialogue:
         if listed is not None and (stored_capabilities is None or b" ".join(stored_capabilities) != listed[1]):
             link.backend.capabilities = tuple(listed[1].split())
         return listed is not None
+
+    def takes_passwords(self, capabilities: tuple[bytes, ...]) -> bool:
+        """Tell whether a backend with these capabilities lets us sign users in."""
+        return b"LOGINDISABLED" not in _to_upper(capabilities) or bool(self.find_mechanisms(capabilities))
 
     def find_mechanisms(self, capabilities: tuple[bytes, ...]) -> frozenset[str]:
         """Return the SASL mechanisms in a list of capabilities."""

@@ -233,6 +233,8 @@ class LmtpProxyConnection(LmtpConnectionBase[HandedRecipient]):
             named = [written[number] for number in numbers]
             try:
                 client, answers = await self._name_recipients(backend, named)
+                if self._should_try_elsewhere(client.link, named, answers):
+                    client, answers = await self._name_recipients(None, named)
             except (BackendUnavailable, NoBackendAvailable):
                 outcomes.update(dict.fromkeys(numbers, BACKEND_LOST_REPLY))
                 return
@@ -264,8 +266,18 @@ class LmtpProxyConnection(LmtpConnectionBase[HandedRecipient]):
             return BACKEND_LOST_REPLY
         return backends[0] if backends else BACKEND_LOST_REPLY
 
-    async def _name_recipients(self, backend: Backend, named: Sequence[Rcpt]) -> tuple[LmtpBackendClient, list[bytes]]:
-        """Send recipients to their backend. Raises `NoBackendAvailable`, `BackendUnavailable`."""
+    def _should_try_elsewhere(self, link: BackendConnection, named: Sequence[Rcpt], answers: list[bytes]) -> bool:
+        """Record a backend's replies to recipients, and tell whether all failed while another backend is better."""
+        failures = [
+            self.services.pool.record_refusal(link.backend, recipient.address, answer)
+            for recipient, answer in zip(named, answers, strict=True)
+        ]
+        return all(failures) and link.has_better_backend and not self.services.pool.assigns_users
+
+    async def _name_recipients(
+        self, backend: Backend | None, named: Sequence[Rcpt]
+    ) -> tuple[LmtpBackendClient, list[bytes]]:
+        """Send recipients to their backend, or to the best one. Raises `NoBackendAvailable`, `BackendUnavailable`."""
         for client in self._backend_clients:
             if client.link.backend is backend and client.is_usable:
                 try:
@@ -345,7 +357,12 @@ class LmtpProxyConnection(LmtpConnectionBase[HandedRecipient]):
             ]
         )
         for recipient in step.recipients:
-            self.send(recipient.client.answers[recipient.answer_index] + b"\r\n")
+            answer = recipient.client.answers[recipient.answer_index]
+            self.send(answer + b"\r\n")
+            if _is_accepted(answer):
+                recipient.client.link.backend.refusals = 0
+            elif recipient.client.is_usable:
+                self.services.pool.record_refusal(recipient.client.link.backend, recipient.address, answer)
         outcomes = ", ".join(
             f"{recipient.address}: {recipient.client.answers[recipient.answer_index][:9].decode('ascii', 'replace')}"
             for recipient in step.recipients

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from sora.core.origin import ForwardedOrigin
+from sora.core.readiness import parse_readiness
 from sora.net.outgoing import TlsClient
 from sora.protocols.lmtp.commands import BodyType, Mail, Rcpt
 from sora.protocols.lmtp.framer import DotStuffer
@@ -35,6 +36,7 @@ class LmtpDialogue:
         greeting = await read_reply(link)
         if not greeting.startswith(b"220"):
             raise BackendUnavailable(f"it does not greet as an LMTP server: {format_for_log(greeting)}")
+        link.backend.record_readiness(parse_readiness(greeting))
         await self.read_capabilities(link)
         if tls_client is not None:
             link.send(b"STARTTLS\r\n")
@@ -51,6 +53,10 @@ class LmtpDialogue:
         if not answer.startswith(b"250"):
             raise BackendUnavailable(f"it refuses LHLO: {format_for_log(answer)}")
         link.backend.capabilities = tuple(line[4:] for line in answer.split(b"\r\n")[1:])
+
+    def takes_passwords(self, capabilities: tuple[bytes, ...]) -> bool:
+        """Return True: LMTP needs no sign-in."""
+        return True
 
     def find_mechanisms(self, capabilities: tuple[bytes, ...]) -> frozenset[str]:
         """Return nothing: LMTP has no sign-in."""

@@ -6,6 +6,7 @@ from typing import Final
 
 from sora.core.errors import AuthenticationFailed, SoraError
 from sora.core.origin import ForwardedOrigin
+from sora.core.readiness import parse_readiness
 from sora.net.client_connection import ClientConnectionFactory
 from sora.net.managesieve_connection import (
     SIGN_IN_ARGUMENTS,
@@ -29,8 +30,8 @@ from sora.protocols.managesieve.framer import (
 )
 from sora.protocols.sasl.steps import SaslError
 from sora.protocols.wire import xclient
+from sora.servers.proxy.backend import NO_PASSWORDS_TEXT
 from sora.servers.proxy.backend_connection import (
-    NO_PASSWORDS_TEXT,
     AnswerBoundaries,
     BackendConnection,
     BackendDeclined,
@@ -59,7 +60,7 @@ class ManageSieveDialogue:
 
         Raises `BackendUnavailable`.
         """
-        await self.read_capabilities(link)
+        link.backend.record_readiness(parse_readiness(await self._read_capability_list(link)))
         if tls_client is not None:
             link.send(b"STARTTLS\r\n")
             if not _has_status(b"OK", await _read_answer(link)):
@@ -71,6 +72,10 @@ class ManageSieveDialogue:
 
     async def read_capabilities(self, link: BackendConnection) -> None:
         """Read the capabilities, which each server sends without being asked. Raises `BackendUnavailable`."""
+        await self._read_capability_list(link)
+
+    async def _read_capability_list(self, link: BackendConnection) -> bytes:
+        """Store the capabilities, and return the line that ends them."""
         capabilities: list[bytes] = []
         while (line := await _read_answer(link)).startswith(b'"'):
             capabilities.append(line)
@@ -78,6 +83,11 @@ class ManageSieveDialogue:
             raise BackendUnavailable(f"it does not greet as a ManageSieve server: {format_for_log(line)}")
         link.backend.capabilities = tuple(capabilities)
         link.backend.accepts_xclient = any(name == b"XCLIENT" for name, _ in parse_capabilities(capabilities))
+        return line
+
+    def takes_passwords(self, capabilities: tuple[bytes, ...]) -> bool:
+        """Tell whether a backend with these capabilities lets us sign users in."""
+        return bool(self.find_mechanisms(capabilities))
 
     def find_mechanisms(self, capabilities: tuple[bytes, ...]) -> frozenset[str]:
         """Return the SASL mechanisms in a list of capabilities."""

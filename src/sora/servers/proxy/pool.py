@@ -1,7 +1,7 @@
 """A backend pool: chooses the backend of each user, and connects to it.
 
-Each user has a home, which is the same on every node and for every protocol. The user is sent to another backend when
-the home is away: after `FAILURES_MAX` failed connections in a row, within about a second.
+Each user has a home, which is the same on every node and for every protocol. The user is sent to another backend while
+that is in a better state (see `backend`).
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -10,12 +10,10 @@ from itertools import cycle
 from typing import Final, NoReturn, Protocol
 
 import attrs
-from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
 from sora import aio
 from sora.aio import Reactor
-from sora.auth.networks import parse_ip
 from sora.core.address import parse_recipient
 from sora.core.errors import AddressInvalid, SoraError
 from sora.core.origin import UNKNOWN_ORIGIN, ForwardedOrigin
@@ -25,12 +23,14 @@ from sora.observe import metrics
 from sora.observe.server_metrics import BACKEND_CONNECTIONS, FAILURE, ROUTES, SUCCESS
 from sora.protocols.wire import proxy_header
 from sora.servers.proxy.assigned_accounts import AccountRoute, AssignedAccounts
-from sora.servers.proxy.backend import Backend, find_capability_names
+from sora.servers.proxy.backend import Backend, BackendState, find_capability_names
+from sora.servers.proxy.backend_addresses import FAILED_NAME_TTL, find_addresses, refresh_addresses
 from sora.servers.proxy.backend_connection import (
     NO_BACKEND_TEXT,
     BackendConnection,
     BackendUnavailable,
     NoBackendAvailable,
+    is_server_trouble,
 )
 from sora.servers.proxy.lookup import RemoteUserLookup
 from sora.servers.proxy.spare_connections import SpareConnections
@@ -73,6 +73,9 @@ class BackendDialogue(Protocol):
     async def read_capabilities(self, link: BackendConnection) -> None:
         """Ask for the capabilities. Raises `BackendUnavailable`."""
 
+    def takes_passwords(self, capabilities: tuple[bytes, ...]) -> bool:
+        """Tell whether a backend with these capabilities lets us sign users in."""
+
     def find_mechanisms(self, capabilities: tuple[bytes, ...]) -> frozenset[str]:
         """Return the SASL mechanisms in a list of capabilities."""
 
@@ -92,10 +95,6 @@ class BackendConnectOptions:
     """Seconds until a backend must have sent its greeting."""
     name_ttl: float = 300.0
     """Seconds until a host name is resolved again."""
-
-
-def _make_resolve_timeout() -> BackendUnavailable:
-    return BackendUnavailable("its name cannot be resolved in time", proven=True)
 
 
 class BackendPool:
@@ -143,7 +142,7 @@ class BackendPool:
             member: options for options, backends in (named_pools or {}).values() for member in backends
         }
         self.report_change: Callable[[Backend], None] = lambda backend: None
-        """Gets a backend that went away or is back."""
+        """Gets a backend whose state has changed."""
         self._extra_backends: dict[tuple[str, int], Backend] = {}
         """Backends that only the lookup or accounts have named."""
         self._parsed_mechanisms: tuple[tuple[bytes, ...], frozenset[str]] = ((), frozenset())
@@ -205,7 +204,7 @@ class BackendPool:
         return self._parsed_mechanisms[1]
 
     def order_backends(self, user: str, among: Sequence[Backend] | None = None) -> list[Backend]:
-        """Return the backends that may serve a user, the best first; those that are away only without others."""
+        """Return the backends that may serve a user, the best first."""
         backends = self.backends if among is None else among
         if len(backends) == 1:
             return [backend for backend in backends if not backend.is_draining]
@@ -218,8 +217,9 @@ class BackendPool:
         if assigned_name is not None:
             ranked_backends = sorted(ranked_backends, key=lambda backend: not backend.is_called(assigned_name))
         now = self.wheel.now()
-        accepting_backends = [backend for backend in ranked_backends if backend.accepts_user(user, now)]
-        return accepting_backends or [backend for backend in ranked_backends if not backend.is_draining]
+        usable_backends = [backend for backend in ranked_backends if not backend.is_draining]
+        usable_backends.sort(key=lambda backend: (backend.state, not backend.accepts_user(user, now)))
+        return usable_backends
 
     def _order_usual_backends(self, user: str) -> list[Backend]:
         """Return the backends for a user who belongs to no particular one."""
@@ -365,16 +365,20 @@ class BackendPool:
         )
 
     async def _connect_first(self, user: str, origin: ForwardedOrigin, backends: list[Backend]) -> BackendConnection:
-        for backend in backends:
+        # A client waits for backends that are away only if there are no others.
+        for backend in [backend for backend in backends if not backend.is_unavailable] or backends:
             was_unavailable = backend.is_unavailable
             while True:
                 try:
-                    link = self._take_spare(backend, origin) or await self.connect_backend(backend, origin)
+                    link = self._take_spare(backend, origin) or await self.connect_backend(
+                        backend, origin, candidates=backends
+                    )
                 except BackendUnavailable as error:
                     BACKEND_CONNECTIONS.labels(self.protocol, FAILURE).inc()
                     self.record_failure(backend, error)
                 else:
                     self._success_counter.inc()
+                    link.candidates = backends
                     return link
                 if was_unavailable or backend.is_unavailable:
                     break
@@ -419,23 +423,47 @@ class BackendPool:
         if not before:
             context = {"protocol": self.protocol, "backend": str(backend)}
             self.log.warn("{protocol}: {backend} has failed: {why}", event="backend-fails", why=why, **context)
-            if backend.is_unavailable:
-                self.log.warn(
-                    "{protocol}: {backend} is away, its users are sent to other backends",
-                    event="backend-away",
-                    **context,
-                )
-                self.report_change(backend)
+        refresh_addresses(backend, self._reactor)
+        self.update_state(backend)
+
+    def record_refusal(self, backend: Backend, user: str, answer: bytes) -> bool:
+        """Record that a backend has not served a user, and return whether the cause was its own trouble."""
+        if not is_server_trouble(answer):
+            return False
+        backend.record_refusal(user, self.wheel.now())
+        self.update_state(backend)
+        return True
+
+    def update_state(self, backend: Backend) -> None:
+        """Let a backend's state follow what was recorded about it, and report a change."""
+        if not backend.update_state(self.wheel.now()):
+            return
+        context = {"protocol": self.protocol, "backend": str(backend)}
+        if backend.state is BackendState.SERVES:
+            self.log.info("{protocol}: {backend} is back", event="backend-back", **context)
+        elif backend.state is BackendState.AWAY:
+            self.log.warn(
+                "{protocol}: {backend} is away, its users are sent to other backends", event="backend-away", **context
+            )
+        else:
+            context |= {"state": backend.state.name.lower(), "why": backend.trouble}
+            self.log.warn("{protocol}: {backend} is {state}: {why}", event="backend-not-ready", **context)
+        self.report_change(backend)
 
     async def connect_backend(
-        self, backend: Backend, origin: ForwardedOrigin, *, reads_capabilities: bool = False
+        self,
+        backend: Backend,
+        origin: ForwardedOrigin,
+        *,
+        reads_capabilities: bool = False,
+        candidates: Sequence[Backend] = (),
     ) -> BackendConnection:
         """Connect to a backend and read its greeting, with `reads_capabilities` also its capabilities.
 
         Raises `BackendUnavailable`.
         """
         options = self._options_by_backend.get(backend, self.connect_options)
-        link = BackendConnection(backend, self.wheel)
+        link = BackendConnection(backend, self.wheel, candidates)
         link.set_timeout(options.connect_timeout)
         try:
             await self._open_connection(link, backend, origin, options)
@@ -448,11 +476,11 @@ class BackendPool:
             link.close(at_once=True)
             self.wheel.remove(link)
             raise
-        if backend.record_success(self.wheel.now()):
-            self.log.info(
-                "{protocol}: {backend} is back", event="backend-back", protocol=self.protocol, backend=str(backend)
-            )
-            self.report_change(backend)
+        backend.record_success()
+        # After a PROXY header, the mechanisms depend on the TLS of the client, and a check has no client.
+        if reads_capabilities and not options.sends_proxy_header:
+            backend.takes_passwords = options.dialogue.takes_passwords(backend.capabilities or ())
+        self.update_state(backend)
         return link
 
     async def _open_connection(
@@ -460,7 +488,8 @@ class BackendPool:
     ) -> None:
         caller = None if options.uses_starttls else options.tls_clients.get(backend.host)
         reason, proven = "its name has no address", False
-        for address in await self._find_addresses(backend):
+        ttl = options.name_ttl if backend.state is BackendState.SERVES else FAILED_NAME_TTL
+        for address in await find_addresses(backend, self._reactor, ttl=ttl, timeout=options.connect_timeout):
             first = proxy_header.encode_header(origin, address, backend.port) if options.sends_proxy_header else b""
             try:
                 await connect_to_host(
@@ -475,31 +504,8 @@ class BackendPool:
             except HostUnreachable as error:
                 reason, proven = str(error), isinstance(error, HostSilent)
                 continue
-            if address != backend.addresses[0]:
+            if address in backend.addresses[1:]:
                 backend.addresses.remove(address)
                 backend.addresses.insert(0, address)
             return
         raise BackendUnavailable(reason, proven=proven)
-
-    async def _find_addresses(self, backend: Backend) -> list[str]:
-        """Return the addresses of a backend. A name that cannot be resolved any more keeps its last addresses."""
-        now = self.wheel.now()
-        if not backend.addresses and parse_ip(backend.host) is not None:
-            backend.addresses = [backend.host]
-        if not backend.addresses:
-            await aio.timeout(
-                self._resolve_name(backend), self.connect_options.connect_timeout, self._reactor, _make_resolve_timeout
-            )
-        elif now - backend.resolved_at >= self.connect_options.name_ttl and backend.addresses != [backend.host]:
-            # The name is resolved in the background, without delaying this connection.
-            backend.resolved_at = now
-            aio.start(self._resolve_name(backend))
-        return list(backend.addresses)
-
-    def _resolve_name(self, backend: Backend) -> "Deferred[None]":
-        def resolved(found: list[str]) -> None:
-            backend.resolved_at = self.wheel.now()
-            if found and set(found) != set(backend.addresses):
-                backend.addresses = found
-
-        return aio.resolve_host(backend.host, self._reactor).addCallback(resolved)

@@ -7,6 +7,7 @@ from typing import Final
 
 from sora.core.errors import AuthenticationFailed, AuthorizationFailed, Impossible, SoraError
 from sora.core.origin import ForwardedOrigin
+from sora.core.readiness import parse_readiness
 from sora.net.client_connection import ClientConnectionFactory
 from sora.net.connection_limits import CloseReason
 from sora.net.outgoing import TlsClient
@@ -24,8 +25,8 @@ from sora.protocols.pop3.commands import (
 from sora.protocols.pop3.responses import err, ok
 from sora.protocols.sasl.steps import SaslError
 from sora.protocols.wire import xclient
+from sora.servers.proxy.backend import NO_PASSWORDS_TEXT
 from sora.servers.proxy.backend_connection import (
-    NO_PASSWORDS_TEXT,
     BackendConnection,
     BackendDeclined,
     BackendUnavailable,
@@ -64,6 +65,7 @@ class Pop3Dialogue:
         greeting = await link.read_line()
         if not greeting.startswith(b"+OK"):
             raise BackendUnavailable(f"it does not greet as a POP3 server: {format_for_log(greeting)}")
+        link.backend.record_readiness(parse_readiness(greeting))
         link.backend.accepts_xclient = b"[XCLIENT]" in greeting
         if tls_client is not None:
             link.send(b"STLS\r\n")
@@ -80,6 +82,10 @@ class Pop3Dialogue:
             while (line := await link.read_line()) != b".":
                 capabilities.append(line)
         link.backend.capabilities = tuple(capabilities)
+
+    def takes_passwords(self, capabilities: tuple[bytes, ...]) -> bool:
+        """Tell whether a backend with these capabilities lets us sign users in."""
+        return not capabilities or b"USER" in capabilities or bool(self.find_mechanisms(capabilities))
 
     def find_mechanisms(self, capabilities: tuple[bytes, ...]) -> frozenset[str]:
         """Return the SASL mechanisms in a list of capabilities."""

@@ -93,7 +93,7 @@ class ProxyConnection(ClientConnection[E]):
         super().__init__(services.connection_limits)
         self.services = services
         self.client = UNKNOWN_ORIGIN
-        """The user's name for the backend, known from the sign-in on."""
+        """The client's data for the backend, complete from the sign-in on."""
         self.link: BackendConnection | None = None
         """The connection to the backend after the sign-in."""
         self._joined = False
@@ -251,7 +251,7 @@ class ProxyConnection(ClientConnection[E]):
     async def _reach_account(
         self, user: str, credentials: ForwardedCredentials, ask: ChallengeSender
     ) -> tuple[BackendConnection, bool]:
-        """Sign in to a user's backend, following a move between cells; also returns whether the password was right."""
+        """Sign in to a user's backend, following moves and faults; also returns whether the password was right."""
         pool, began_at = self.services.pool, self.wheel.now()
         while True:
             self.pause_reading()
@@ -259,9 +259,14 @@ class ProxyConnection(ClientConnection[E]):
             link = await self._connect_backend(user)
             try:
                 return link, await self._present_credentials(link, credentials, ask)
-            except BackendDeclined:
+            except BackendUnavailable as error:
+                pool.record_failure(link.backend, error)
+                if credentials.password is None or not link.has_better_backend:
+                    raise NoBackendAvailable(NO_BACKEND_TEXT) from None
+            except BackendDeclined as declined:
+                is_outranked = pool.record_refusal(link.backend, user, declined.answer) and link.has_better_backend
                 # Only a password can be presented again without the client.
-                if credentials.password is None or not await pool.should_retry(user, cell, began_at):
+                if credentials.password is None or not (is_outranked or await pool.should_retry(user, cell, began_at)):
                     raise
 
     def _connect_backend(self, user: str) -> Awaitable[BackendConnection]:
@@ -278,9 +283,8 @@ class ProxyConnection(ClientConnection[E]):
         welcome = False
         try:
             welcome = await self.sign_in_to_backend(link, credentials, ask)
-        except BackendUnavailable as error:
-            self.services.pool.record_failure(link.backend, error)
-            raise NoBackendAvailable(NO_BACKEND_TEXT) from None
+            if welcome:
+                link.backend.refusals = 0
         finally:
             if not welcome:
                 link.close()
@@ -300,7 +304,7 @@ class ProxyConnection(ClientConnection[E]):
             tls=self.is_private,
             session=self.name,
             hops=hops - 1,
-            ja4=origin.ja4,
+            ja4=origin.ja4 or self.client.ja4,
             authority=origin.authority,
         )
 

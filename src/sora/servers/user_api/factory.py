@@ -1,5 +1,6 @@
 """The connections of one user API server, with their metrics."""
 
+from collections.abc import Callable
 from typing import Any, Final
 
 import attrs
@@ -7,8 +8,10 @@ from twisted.internet.interfaces import IAddress
 
 from sora.aio import Reactor
 from sora.core.ids import AccountId
+from sora.core.readiness import HTTP_FIELD
 from sora.observe import metrics
 from sora.servers.http.connection_limits import HttpConnectionLimits
+from sora.servers.http.exchange import HttpAnswer, HttpRequestData
 from sora.servers.http.server import ApiFactory, HttpServerLimits, RequestHandler
 from sora.servers.use_cases.caller import UserServices
 
@@ -29,9 +32,16 @@ class UserApi:
 class UserApiFactory(ApiFactory):
     """The connections of one server."""
 
-    def __init__(self, api: UserApi, reactor: Reactor) -> None:
+    def __init__(self, api: UserApi, reactor: Reactor, get_readiness_note: Callable[[], str] = str) -> None:
         super().__init__(api.calls, reactor=reactor, connection_limits=api.connection_limits, bounds=api.bounds)
         self.services = api.services
+        self._get_readiness_note = get_readiness_note
+
+    async def _run_handler(self, request: Any, request_data: HttpRequestData) -> HttpAnswer:
+        answer = await super()._run_handler(request, request_data)
+        if request_data.method == "HEAD" and (note := self._get_readiness_note()):
+            return attrs.evolve(answer, headers=[*answer.headers, (HTTP_FIELD, note.strip().encode())])
+        return answer
 
     def buildProtocol(self, addr: IAddress | None) -> Any:
         """Return a channel or close the connection, and count the result."""

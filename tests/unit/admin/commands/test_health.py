@@ -17,7 +17,7 @@ class HealthCommandTests(CliTestCase):
         super().setUp()
         self.storage.store.mark_as_checked()
         self.problem, self.free = "", 50
-        self.patch(health, "_find_problem", lambda _: self.problem)
+        self.patch(health, "_ask_servers", lambda *_: [self.problem])
         self.patch(shutil, "disk_usage", lambda _: SimpleNamespace(free=self.free * 2**30, total=100 * 2**30))
         self.config.write_text(f'{CONFIG}[embedded]\nstate = "{self.folder}"\n')
 

@@ -12,16 +12,30 @@ from sora.aio import start
 from sora.app.child import ChildServer
 from sora.app.monitoring import health
 from sora.app.processes import process_channel
+from sora.config.load import parse_configuration
 from sora.core.errors import Busy, DatabaseUnavailable, StorageFull
+
+
+def make_pool() -> Any:
+    return SimpleNamespace(finished_count=0, in_use_count=0, settings=SimpleNamespace(max_connections=4))
 
 
 class DatabaseHealthTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
+        self.pool = make_pool()
 
     def probe_database(self, answer: "Deferred[Any]", *, needs_standby: bool = False) -> "Deferred[str]":
-        database: Any = SimpleNamespace(commit_probe=lambda _: answer, needs_standby=needs_standby)
+        database: Any = SimpleNamespace(commit_probe=lambda _: answer, needs_standby=needs_standby, pool=self.pool)
         return start(health.check_database(database, self.clock))
+
+    def test_node_whose_probe_waits_in_a_moving_queue_is_ready(self) -> None:
+        for in_use, finished, expected in ((4, 1, ""), (4, 0, health.DATABASE_SILENT), (3, 1, health.DATABASE_SILENT)):
+            self.pool.in_use_count = in_use
+            reason = self.probe_database(Deferred())
+            self.pool.finished_count += finished
+            self.clock.advance(health.DATABASE_TIMEOUT)
+            self.assertEqual(self.successResultOf(reason), expected)
 
     def test_read_only_database_fails_the_readiness_check(self) -> None:
         reason = self.probe_database(fail(StorageFull("the database takes no changes now")))
@@ -98,7 +112,10 @@ class WorkerTests(unittest.SynchronousTestCase):
         self.patch(
             child.roles,
             "storage",
-            SimpleNamespace(store=SimpleNamespace(database=SimpleNamespace(commit_probe=lambda _: answer))),
+            SimpleNamespace(
+                store=SimpleNamespace(database=SimpleNamespace(commit_probe=lambda _: answer, pool=make_pool())),
+                configuration=parse_configuration(""),
+            ),
         )
         child.handle_message(process_channel.REQUEST, asked)
         answer.callback(False)

@@ -85,13 +85,13 @@ class PoolTests(SynchronousTestCase):
             pool.record_failure(home, BackendUnavailable("nobody answers"))
             self.assertIs(pool.order_backends("anna@example.org")[0], home)
         pool.record_failure(home, BackendUnavailable("nobody answers"))
-        self.assertNotIn(home, pool.order_backends("anna@example.org"))
+        self.assertIs(pool.order_backends("anna@example.org")[-1], home)
 
     def test_proxy_resets_the_failure_count_of_a_backend_after_a_successful_connection(self) -> None:
         pool = self.pool(backends("a"))
         for _ in range(5):
             pool.record_failure(pool.backends[0], BackendUnavailable("nobody answers"))
-            pool.backends[0].record_success(self.clock.seconds())
+            pool.backends[0].record_success()
         self.assertFalse(pool.backends[0].is_unavailable)
 
     def test_recovered_backend_gets_its_users_back_gradually(self) -> None:
@@ -99,7 +99,8 @@ class PoolTests(SynchronousTestCase):
         back = pool.backends[0]
         mine = [user for user, host in self.map_users_to_hosts(pool).items() if host == "a"]
         pool.record_failure(back, BackendUnavailable("it does not answer", proven=True))
-        self.assertTrue(back.record_success(self.clock.seconds()))
+        back.record_success()
+        pool.update_state(back)
         shares = []
         for _ in range(4):
             shares.append(sum(pool.order_backends(user)[0] is back for user in mine) / len(mine))

@@ -73,6 +73,8 @@ class ConnectionPool:
         self.settings = settings
         self.reactor = reactor
         self.counters = PoolCounters()
+        self.finished_count = 0
+        """The number of jobs that have had to wait for a connection, and have then succeeded."""
         self.connections: set[DatabaseConnection] = set()
         self._opener = ConnectionOpener(settings, reactor, first=first)
         self.primary_watch = self._opener.primary_watch
@@ -294,6 +296,7 @@ class ConnectionPool:
             self._idle_deferred.callback(None)
 
     def _answer_request(self, result: object, waiting: _PoolRequest) -> None:
+        self.finished_count += not isinstance(result, Failure)
         # A cancelled request has already failed with CancelledError.
         if not waiting.done.called:
             waiting.done.callback(result)

@@ -1,0 +1,163 @@
+"""Tests of the states of backends, and of which sessions a proxy ends. The test plays the network."""
+
+from typing import Any
+
+from twisted.internet.defer import succeed
+from twisted.internet.task import Clock
+from twisted.internet.testing import StringTransportWithDisconnection
+from twisted.trial.unittest import SynchronousTestCase
+
+from sora import aio
+from sora.core.origin import ForwardedOrigin
+from sora.core.readiness import NodeState, Readiness
+from sora.net.outgoing import HostUnreachable
+from sora.net.timer_wheel import TimerWheel
+from sora.servers.proxy import pool
+from sora.servers.proxy.backend import REFUSING_TIME, Backend, BackendState
+from sora.servers.proxy.backend_connection import BackendConnection
+from sora.servers.proxy.backend_health import BackendHealth
+from sora.servers.proxy.imap_dialogue import ImapDialogue
+
+ANNA = "anna@example.org"
+HOME, OTHER = "127.0.0.2", "127.0.0.3"
+
+
+def make_greeting(state: NodeState = NodeState.READY) -> bytes:
+    return b"* OK [CAPABILITY IMAP4rev1] hello%b\r\n" % Readiness(state, "a store is away").format_note().encode()
+
+
+class SignedInClient:
+    """Records how its session ends."""
+
+    ending = ""
+
+    def forward_data(self, data: bytes) -> None:
+        """Ignore the backend's output."""
+
+    def handle_backend_lost(self) -> None:
+        self.ending = "lost"
+
+    def close_after_move(self) -> None:
+        self.ending = "moved"
+
+
+class BackendHealthTests(SynchronousTestCase):
+    def setUp(self) -> None:
+        self.clock: Any = Clock()
+        self.greetings = {HOME: make_greeting(), OTHER: make_greeting()}
+        """By address. Other addresses refuse connections."""
+        self.addresses = {"home": HOME, "other": OTHER}
+        self.patch(aio, "resolve_host", lambda host, _: succeed([self.addresses[host]]))
+        self.patch(pool, "connect_to_host", self.accept_connection)
+        self.home, self.other = (Backend(host=host, port=143, hash_key=host) for host in self.addresses)
+        self.pool = pool.BackendPool(
+            "imap",
+            [self.home, self.other],
+            pool.BackendConnectOptions(dialogue=ImapDialogue()),
+            wheel=TimerWheel(self.clock),
+            reactor=self.clock,
+            assignments={ANNA: "home"},
+        )
+        health = BackendHealth(self.pool, self.clock, interval=3.0)
+        health.start()
+        self.addCleanup(health.stop)
+        self.client: Any = SignedInClient()
+        self.link = self.successResultOf(self.connect())
+        self.link.start_forwarding(self.client)
+
+    async def accept_connection(self, address: str, port: int, link: BackendConnection, **_: Any) -> None:
+        if address not in self.greetings:
+            raise HostUnreachable("Connection refused")
+        transport: Any = StringTransportWithDisconnection()
+        transport.protocol = link
+        transport.unregisterProducer = lambda: None
+        link.makeConnection(transport)
+        if self.greetings[address]:
+            link.dataReceived(self.greetings[address])
+
+    def connect(self) -> Any:
+        return aio.start(self.pool.connect_user(ANNA, ForwardedOrigin()))
+
+    def wait(self, seconds: float) -> None:
+        self.clock.pump([0.5] * int(seconds * 2))
+
+    def assert_routing(self, backend: Backend, ending: str) -> None:
+        """Assert where a new session goes, and what has happened to the present one."""
+        self.assertEqual((self.pool.order_backends(ANNA)[0].host, self.client.ending), (backend.host, ending))
+
+    def test_node_that_is_not_ready_loses_new_sessions_at_once_and_present_ones_later(self) -> None:
+        self.greetings[HOME] = make_greeting(NodeState.DEGRADED)
+        self.wait(10)
+        self.assert_routing(self.other, "")
+        self.assertEqual(self.home.trouble, "a store is away")
+        self.wait(2)
+        self.assert_routing(self.other, "moved")
+
+    def test_degraded_node_is_preferred_to_an_unready_one(self) -> None:
+        self.greetings = {HOME: make_greeting(NodeState.UNREADY), OTHER: make_greeting(NodeState.DEGRADED)}
+        self.wait(3)
+        self.assert_routing(self.other, "")
+
+    def test_fail_over_that_the_nodes_notice_at_different_times_disconnects_nobody(self) -> None:
+        for state, order in ((NodeState.UNREADY, (HOME, OTHER)), (NodeState.READY, (OTHER, HOME))):
+            for address in order:
+                self.greetings[address] = make_greeting(state)
+                self.wait(4)
+            self.wait(60)
+            self.assert_routing(self.home, "")
+
+    def test_sessions_are_not_moved_to_a_drained_node(self) -> None:
+        self.other.is_draining = True
+        self.greetings[HOME] = make_greeting(NodeState.UNREADY)
+        self.wait(60)
+        self.assert_routing(self.home, "")
+
+    def test_hanging_node_loses_waiting_sign_ins_in_10_seconds_and_sessions_in_20(self) -> None:
+        self.greetings[HOME] = b""
+        waiting = self.connect()
+        self.wait(10)
+        self.assertIs(self.successResultOf(waiting).backend, self.other)
+        self.assert_routing(self.other, "")
+        self.wait(10)
+        self.assert_routing(self.other, "lost")
+
+    def test_node_that_greets_late_but_answers_its_clients_keeps_them(self) -> None:
+        self.greetings[HOME] = b""
+        for _ in range(30):
+            self.link.dataReceived(b"a OK\r\n")
+            self.wait(2)
+            self.assert_routing(self.home, "")
+
+    def test_node_that_refuses_connections_may_finish_its_sessions(self) -> None:
+        del self.greetings[HOME]
+        self.wait(60)
+        self.assert_routing(self.other, "")
+
+    def test_node_is_found_at_its_new_address_within_10_seconds(self) -> None:
+        greeting = self.greetings.pop(HOME)
+        self.wait(20)
+        self.addresses["home"] = "127.0.0.4"
+        self.greetings["127.0.0.4"] = greeting
+        self.wait(10)
+        self.assertIs(self.home.state, BackendState.SERVES)
+
+    def test_backend_that_takes_no_passwords_is_unready(self) -> None:
+        self.greetings[HOME] = b"* OK [CAPABILITY IMAP4rev1 STARTTLS LOGINDISABLED] hello\r\n"
+        self.wait(20)
+        self.assert_routing(self.other, "")
+        self.assertIn("no passwords", self.home.trouble)
+
+    def test_temporary_errors_for_several_users_take_a_backend_out_for_a_while(self) -> None:
+        for user in "abc":
+            self.pool.record_refusal(self.home, user, b"NO [UNAVAILABLE] try again")
+        self.wait(REFUSING_TIME - 5)
+        self.assert_routing(self.other, "")
+        self.wait(10)
+        self.assertIs(self.home.state, BackendState.SERVES)
+
+    def test_limits_and_the_errors_of_one_user_do_not_count_against_a_backend(self) -> None:
+        for user in "abcde":
+            self.pool.record_refusal(self.home, ANNA, b"NO [UNAVAILABLE] the account moves")
+            self.pool.record_refusal(self.home, user, b"NO [UNAVAILABLE] Maximum number of connections exceeded")
+            self.pool.record_refusal(self.home, user, b"452 4.2.2 the mailbox is full")
+        self.assert_routing(self.home, "")
