@@ -230,6 +230,8 @@ class PlaceComparisonTests(ComparisonCase):
         with self.assertRaisesRegex(Temporary, "rolled back to a snapshot"):
             await self.follow()
         await self.assert_state(WAITING)
+        await self.restore(replace=True, is_own_place=True)
+        self.assert_mail("ann inbox old", "ann inbox advert", "ann inbox contract")
 
     async def test_restore_brings_a_snapshot_forward(self) -> None:
         await self.roll_host_back()

@@ -225,7 +225,7 @@ def _restore_replacing(world: World, cell: str, backup: SystemModel, command: st
 
 @step(0.6, is_drastic=True)
 def start_old_copy(world: World) -> None:
-    """Other tools set a database back. It waits for the operator, whose `import-s3` adds the later mail."""
+    """Other tools set a database back, and repair it by hand. It waits until `import-s3` adds the later mail."""
     installation, person = world.installation, world.pick_user(lambda one: people.is_local(one) and not one.targets)
     cell, alias = person.cell, people.pick_free_address(world)
     wait_for_none(world, cell, "outbox WHERE failed_at IS NULL", "mail does not leave the queue")
@@ -242,7 +242,11 @@ def start_old_copy(world: World) -> None:
     with _stop_nodes(world, cell, stops_all=True):
         world.record(f"replace the database {cell} by its copy")
         installation.copy_database("old_copy", cell)
+        with contextlib.closing(installation.postgres.connect(cell)) as connection:
+            connection.cursor().execute("INSERT INTO journal_notes VALUES ('*')")
         objects = dict(installation.buckets[cell].s3.objects)
+        log_size = len(installation.read_log(cell))
+    _wait_for_log(world, cell, log_size, "the journal cannot be replayed")
     _check_waiting(world, cell, earlier.people[person.name].address, objects)
     _sync_cells(world, cell)
     _run_perhaps_twice(world, "import-s3", cell)
@@ -250,12 +254,94 @@ def start_old_copy(world: World) -> None:
     _adopt_merge(world, cell, earlier, restored, is_exact=False)
 
 
-def _check_waiting(world: World, cell: str, address: str, objects: dict[str, object]) -> None:
+def _wait_for_log(world: World, cell: str, start: int, text: str) -> None:
+    eventually(lambda: expect(text in world.installation.read_log(cell)[start:], f"the log lacks: {text}"), 60)
+
+
+@step(0.6, is_drastic=True)
+def replay_old_copy(world: World) -> None:
+    """A database is merely behind its journal, and comes forward by itself."""
+    installation = world.installation
+    person = world.pick_user(lambda one: people.is_local(one) and not one.targets)
+    alias = people.pick_free_address(world)
+    cell = person.cell
+    with _stop_nodes(world, cell, stops_all=True):
+        world.record(f"copy the database {cell}")
+        installation.copy_database(cell, "old_copy")
+    people.give_alias(world, person, alias)
+    _take_steps(world, _CHANGES, 4)
+    wait_for_none(world, cell, "outbox WHERE failed_at IS NULL", "mail does not leave the queue")
+    wait_for_journal(world, cell)
+    with _stop_nodes(world, cell, stops_all=True):
+        world.record(f"replace the database {cell} by its copy")
+        installation.copy_database("old_copy", cell)
+        log_size = len(installation.read_log(cell))
+    _wait_for_log(world, cell, log_size, "has replayed")
+    eventually(lambda: expect(not world.try_command("doctor journal", cell)[0], "a database still waits"), 30)
+    _sync_cells(world, cell)
+
+
+@step(0.6, is_drastic=True)
+def roll_back_to_snapshot(world: World) -> None:
+    """A database and its bucket are set back together. They wait, until one restore brings in what the place has."""
+    installation = world.installation
+    require(not installation.has_cells and not world.left_out)
+    person = world.pick_user(lambda one: people.is_local(one) and not one.targets)
+    alias = people.pick_free_address(world)
+    cell = person.cell
+    address = person.address
+    bucket = installation.buckets[cell].s3.objects
+    back_up(world)
+    with _stop_nodes(world, cell):
+        world.record(f"take a snapshot of the database and the bucket of {cell}")
+        installation.copy_database(cell, "old_copy")
+        snapshot = dict(bucket)
+    people.give_alias(world, person, alias)
+    _take_steps(world, _CHANGES, 4)
+    wait_for_none(world, cell, "outbox WHERE failed_at IS NULL", "mail does not leave the queue")
+    wait_for_journal(world, cell)
+    uncopied = "journal_position LEFT JOIN backup_progress USING (position) WHERE place IS NULL"
+    wait_for_none(world, cell, uncopied, "the place does not follow")
+    with _stop_nodes(world, cell):
+        world.record(f"roll {cell} back to the snapshot")
+        installation.copy_database("old_copy", cell)
+        bucket.clear()
+        bucket.update(snapshot)
+    _check_waiting(world, cell, address, snapshot, "restore --replace")
+    with _stop_nodes(world, cell):
+        world.run_command("restore --replace", cell)
+    _end_sign_ins(world, cell)
+
+
+@step(0.5, is_drastic=True)
+def start_clone(world: World) -> None:
+    """A clone with the real bucket starts beside the real server. It waits, and the real one goes on."""
+    installation = world.installation
+    require(not installation.has_cells)
+    person = world.pick_user(lambda one: not one.targets)
+    with _stop_nodes(world, person.cell):
+        world.record(f"clone the database {person.cell}")
+        installation.copy_database(person.cell, "old_copy")
+    _take_steps(world, _CHANGES, world.pick((0, 0, 2)))
+
+    def try_clone() -> None:
+        installation.copy_database("old_copy", SPARE)
+        installation.start_nodes(SPARE)
+        wait_for_none(world, SPARE, "journal_watch WHERE rival_position IS NULL", "a clone does not see the writer")
+        _expect_deferral(world, person.address, "is in a clone", SPARE)
+
+    _use_spare_host(world, person.cell, try_clone)
+    _take_steps(world, ("deliver_letter",), 1)
+
+
+def _check_waiting(
+    world: World, cell: str, address: str, objects: dict[str, object], command: str = "import-s3"
+) -> None:
     """Rule 6: new mail waits, the health check fails and names a command, and the bucket still has its `objects`."""
 
     def check_health() -> None:
         code, output = world.try_command("health --detailed", cell)
-        expect(code and "import-s3" in output, f"a database does not ask for the operator: {cell}: {output}")
+        expect(code and command in output, f"a database does not ask for the operator: {cell}: {output}")
 
     _expect_deferral(world, address, "is in a database that is not the writer", cell)
     eventually(check_health, 10)

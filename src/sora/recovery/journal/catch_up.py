@@ -132,7 +132,7 @@ class JournalCatchUp:
                 )
             self._replay.write_blocks(header, blocks)
 
-    def commit(self, start: str | None, head: SegmentName) -> None:
+    def commit(self, start: str | None, head: SegmentName, keeps_sessions: bool) -> None:
         """Apply the collected segments, which lead from the position `start` to `head`."""
         run = self._cursor.execute
         tables = self._replay.changed_tables
@@ -150,6 +150,9 @@ class JournalCatchUp:
             self._replace_rows()
             for name in tables:
                 run(";".join([f"ALTER TABLE {name} ENABLE TRIGGER USER", *_AFTER_CHANGES.get(name, ())]))
+            if not keeps_sessions:
+                # The journal does not say who has signed out since, for example on a lost telephone.
+                run("DELETE FROM sessions; DELETE FROM push_subscriptions")
             for name, value in self._replay.sequences.items():
                 run(_RAISE_SEQUENCE, (value, name))
             values = {"position": str(head.position), "number": head.position.number, "moment": head.moment}

@@ -13,7 +13,13 @@ from twisted.logger import Logger
 from sora import aio
 from sora.aio import Reactor
 from sora.core.errors import Corrupt
-from sora.recovery.comparison import HistoryRelation, compare_with_store, find_first_number
+from sora.recovery.comparison import (
+    STORE_IS_AHEAD,
+    STORE_IS_IN_USE,
+    HistoryRelation,
+    compare_with_store,
+    find_first_number,
+)
 from sora.recovery.database import disconnect_servers, pin_primary
 from sora.recovery.journal.catch_up import HistoriesParted, JournalCatchUp
 from sora.recovery.journal.fence import JournalFence
@@ -52,16 +58,14 @@ class FailOver:
         self._objects = fence.objects
         self._signs = WriterSigns(self._journal, self._objects, "store")
         self._reactor = reactor
-        self._examined: JournalRecord | None = None
-        """The record with which the database was found unable to go on by itself."""
+        self._examined_position: str | None = None
+        """The position from which the database was found unable to go on by itself."""
 
     async def continue_if_possible(self, record: JournalRecord) -> bool:
         """Remove the reason for which a database waits, if that is safe. Returns whether it should be checked again."""
-        if record == self._examined or record.has_seen_rival or record.place_hold is not None:
+        if record.hold not in (STORE_IS_AHEAD.advice, STORE_IS_IN_USE.advice) or record.place_hold is not None:
             return False
-        record, result = await compare_with_store(self._store, self._objects, record)
-        if result.relation not in (HistoryRelation.BEHIND, HistoryRelation.IN_USE):
-            self._examined = record
+        if record.has_seen_rival or (record.position is not None and record.position == self._examined_position):
             return False
         if await self._has_rival(record):
             return False
@@ -73,16 +77,19 @@ class FailOver:
             if lease is None or record.is_unfinished or await self._journal.read_record() != record:
                 return False
             if not await self._catch_up(record):
-                self._examined = record
+                self._examined_position = record.position
                 return False
         # Their caches have the former rows.
         settings = await pin_primary(self._store.pool.settings, self._reactor)
         await aio.run_in_own_thread(self._reactor, disconnect_servers, settings)
         return True
 
+    def _has_seen_fail_over(self, record: JournalRecord) -> bool:
+        return self.writer_copy not in (None, record.copy_name)
+
     async def _has_rival(self, record: JournalRecord) -> bool:
         """Return whether another database is in use. That is recorded, because a later stop may be only a restart."""
-        if self.writer_copy not in (None, record.copy_name):
+        if self._has_seen_fail_over(record):
             # The writer was exchanged under this very process, so the signs of life are its own.
             return False
         # A database that was replaced while it ran does not take the journal back.
@@ -131,7 +138,7 @@ class FailOver:
         try:
             async for header, blocks in reader.iterate_entries(segment.key for segment in lost):
                 await run(catch_up.write_blocks, header, blocks)
-            await run(catch_up.commit, record.position, lost[-1])
+            await run(catch_up.commit, record.position, lost[-1], self._has_seen_fail_over(record))
         finally:
             await run(catch_up.close)
 

@@ -3,6 +3,7 @@
 from twisted.trial import unittest
 
 from sora.core.errors import ObjectStoreUnavailable
+from sora.storage.interfaces.objects import ArchivedObject
 from sora.storage.s3 import xml
 
 LISTING = b"""<?xml version="1.0"?><ListBucketResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/">
@@ -22,6 +23,11 @@ class XmlTests(unittest.SynchronousTestCase):
     def test_s3_client_does_not_url_decode_keys_if_the_listing_has_no_encodingtype(self) -> None:
         page = xml.parse_listing(LISTING.replace(b"<EncodingType>url</EncodingType>", b""))
         self.assertEqual(page.objects[0][0], "a%2Bb+c/%C3%BC")
+
+    def test_only_classes_that_cannot_be_read_count_as_archived(self) -> None:
+        for name, is_archived in ((b"GLACIER", True), (b"DEEP_ARCHIVE", True), (b"GLACIER_IR", False)):
+            page = xml.parse_listing(LISTING.replace(b"<Size>", b"<StorageClass>%s</StorageClass><Size>" % name))
+            self.assertEqual(isinstance(page.objects[0], ArchivedObject), is_archived)
 
     def test_malformed_s3_listing_is_a_temporary_error(self) -> None:
         broken = (
