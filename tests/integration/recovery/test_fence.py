@@ -375,9 +375,13 @@ class ReplayTests(FenceCase):
         self.assertGreater(await self.deliver("new"), lost_uid)
 
     async def test_own_changes_of_other_rows_stay_and_reach_the_journal(self) -> None:
+        async def call_api() -> None:
+            self.sql("INSERT INTO api_calls (key, peer, method, path) VALUES ('', '', 'GET', '/')")
+
         await self.create_account(BOB)
         await self.write_journal()
-        await self.fail_over()
+        await self.fail_over(call_api)
+        await call_api()
         await self.store.journal.begin_epoch()
         await self.deliver("own", to=BOB)
         await self.run_watch()
@@ -386,6 +390,7 @@ class ReplayTests(FenceCase):
         await self.lose_database()
         await self.import_objects()
         self.assert_mail("ann inbox old", "ann inbox lost", "bob inbox own")
+        self.assertEqual(self.sql("SELECT count(*) FROM api_calls"), [(2,)])
 
     def test_replay_can_replace_the_rows_of_every_table(self) -> None:
         with closing(JournalCatchUp(server().settings(self.name), bytes(32))) as catch_up:

@@ -42,6 +42,8 @@ SELECT relname::text FROM pg_class WHERE oid IN (SELECT confrelid FROM pg_constr
 """
 _SUMMARY_TABLES: Final = ("database_epoch", "domain_quotas")
 """Both sides change these by themselves, and `_FINISH` makes them right."""
+_LOG_TABLES: Final = ("api_calls", "master_uses")
+"""A database adds rows to these even before it is checked. Nothing refers to them, so they can get other ids."""
 _AFTER_CHANGES: Final = {
     "mailboxes": [
         f"DELETE FROM {name} WHERE mailbox_id IN (SELECT key1 FROM keys_of_mailboxes)" for name in DERIVED_TABLES
@@ -143,27 +145,32 @@ class JournalCatchUp:
                 raise Busy("another node has replayed the journal")
             if lacks_notes:
                 raise HistoriesParted("the database has changes without notes")
-            # The segments have what triggers have done. This also keeps other writers out until the commit.
+            for name, value in self._replay.sequences.items():
+                run(_RAISE_SEQUENCE, (value, name))
             for name, table in tables.items():
-                run(f"ALTER TABLE {name} DISABLE TRIGGER USER; ANALYZE keys_of_{name}, rows_of_{name}")
-                self._require_no_own_change(table)
+                run(f"LOCK {name} IN SHARE ROW EXCLUSIVE MODE; ANALYZE keys_of_{name}, rows_of_{name}")
+                self._protect_own_changes(table)
+                # The segments have what triggers have done.
+                run(f"ALTER TABLE {name} DISABLE TRIGGER USER")
             self._replace_rows()
             for name in tables:
                 run(";".join([f"ALTER TABLE {name} ENABLE TRIGGER USER", *_AFTER_CHANGES.get(name, ())]))
             if not keeps_sessions:
                 # The journal does not say who has signed out since, for example on a lost telephone.
                 run("DELETE FROM sessions; DELETE FROM push_subscriptions")
-            for name, value in self._replay.sequences.items():
-                run(_RAISE_SEQUENCE, (value, name))
             values = {"position": str(head.position), "number": head.position.number, "moment": head.moment}
             run(_FINISH, values | {"epoch": epoch})
             self._connection.commit()
 
-    def _require_no_own_change(self, table: RecordedTable) -> None:
+    def _protect_own_changes(self, table: RecordedTable) -> None:
         replayed = f"SELECT {', '.join(table.key_names)} FROM keys_of_{table.name}"
-        self._cursor.execute(f"{table.select_noted_keys(_IS_OWN_NOTE)} INTERSECT {replayed} LIMIT 1")
-        if self._cursor.rowcount and table.name not in _SUMMARY_TABLES:
-            raise HistoriesParted(f"the database and the segments have changed the same rows of {table.name}")
+        clashes = f"{table.select_noted_keys(_IS_OWN_NOTE)} INTERSECT {replayed}"
+        if table.name in _LOG_TABLES:
+            self._cursor.execute(f"UPDATE {table.name} SET id = DEFAULT WHERE id IN ({clashes})")
+        elif table.name not in _SUMMARY_TABLES:
+            self._cursor.execute(f"{clashes} LIMIT 1")
+            if self._cursor.rowcount:
+                raise HistoriesParted(f"the database and the segments have changed the same rows of {table.name}")
 
     def _replace_rows(self) -> None:
         """Change all tables in one statement, at whose end PostgreSQL checks the references."""
