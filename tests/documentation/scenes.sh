@@ -308,11 +308,12 @@ make_mistake() {
     send_mail ann@example.org 'After the mistake'
 }
 
-# Goes back to a copy of PostgreSQL's files that lacks an account.
+# Goes back to a copy of PostgreSQL's files that lacks an account, and a new timeline, which it cannot replay.
 set_database_back() {
     systemctl stop sora
     cp -a /var/lib/sora/postgres /srv/page/postgres
     systemctl start sora
+    run_sql 'TRUNCATE awaited_addresses'
     create_account carl@example.org
     systemctl stop sora
     rm -r /var/lib/sora/postgres

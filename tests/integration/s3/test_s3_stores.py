@@ -10,6 +10,8 @@ from sora import aio
 from sora.config.secret import Secret
 from sora.config.storage import S3Section
 from sora.core.errors import ObjectsRemain, ObjectStoreUnavailable
+from sora.storage.interfaces.objects import ArchivedObject
+from sora.storage.s3 import xml
 from sora.storage.s3.client import S3ObjectStore
 from sora.storage.s3.http import NoAnswer, S3HttpClient
 from sora.storage.s3.peculiarities import StorePeculiarity
@@ -258,6 +260,11 @@ class ListingTests(StoreCase):
             self.assertLessEqual(len(page), size)
             self.assertLessEqual(len(found), 20)
         return found
+
+    async def test_listing_below_a_prefix_shows_that_an_object_is_archived(self) -> None:
+        self.patch(xml, "parse_listing", lambda *_: xml.ListingPage([ArchivedObject("p/key", 1, 0.0)], False, ""))
+        [entry] = await self.store(prefix="p/").list_keys()
+        self.assertEqual((type(entry), entry[0]), (ArchivedObject, "key"))
 
     @long_test
     async def test_s3_client_lists_every_key_once_even_if_the_server_paginates_incorrectly(self) -> None:

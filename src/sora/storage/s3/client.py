@@ -9,6 +9,7 @@ from sora import aio
 from sora.aio import Reactor
 from sora.config.storage import S3Section
 from sora.core.errors import ObjectsRemain
+from sora.storage.interfaces.objects import ArchivedObject
 from sora.storage.s3 import xml
 from sora.storage.s3.listing import KeyListing
 from sora.storage.s3.object_reader import ObjectReader, check_missing_key
@@ -89,7 +90,7 @@ class S3ObjectStore:
     async def _list_keys(self, prefix: str, after: str, limit: int) -> list[tuple[str, int, float]]:
         base = self._settings.prefix
         listed = await self._listing.list_keys(base + prefix, base + after if after else "", limit)
-        return [(key[len(base) :], size, when) for key, size, when in listed]
+        return [_remove_prefix(entry, base) for entry in listed]
 
     def _track(self, work: Any) -> "Deferred[Any]":
         running: Deferred[Any] = aio.start(work)
@@ -181,3 +182,9 @@ class S3ObjectStore:
         await self._requests.send(
             S3Request(operation="delete", method="DELETE", key=key, good_statuses=(200, 202, 204, 404), check=check)
         )
+
+
+def _remove_prefix(entry: tuple[str, int, float], prefix: str) -> tuple[str, int, float]:
+    key, size, modified_at = entry
+    shortened = (key.removeprefix(prefix), size, modified_at)
+    return ArchivedObject(*shortened) if isinstance(entry, ArchivedObject) else shortened
