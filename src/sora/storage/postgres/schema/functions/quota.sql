@@ -38,9 +38,11 @@ BEGIN
            least(o.messages_max - u.messages, d.messages_max - d.messages)
       FROM find_quota_limits(ARRAY(SELECT DISTINCT b.account_id FROM mailboxes AS b WHERE b.id = ANY (boxes)),
                        storage_default, messages_default, NULL) AS o
+      -- As a join, the planner may begin with the domains, and read all their addresses.
       LEFT JOIN LATERAL (
-           SELECT d.* FROM addresses AS a JOIN domain_quotas AS d ON d.domain = split_part(a.address, '@', 2)
-            WHERE a.account_id = o.account AND a.is_primary) AS d ON domains
+           SELECT d.* FROM domain_quotas AS d
+            WHERE domains AND d.domain = (SELECT split_part(a.address, '@', 2) FROM addresses AS a
+                                           WHERE a.account_id = o.account AND a.is_primary) OFFSET 0) AS d ON true
      CROSS JOIN LATERAL (
            SELECT coalesce(sum(b.size), 0)::bigint AS storage, coalesce(sum(b.messages), 0) AS messages
              FROM mailboxes AS b WHERE b.account_id = o.account) AS u
@@ -65,7 +67,7 @@ CREATE OR REPLACE FUNCTION may_exceed_quota_in_trash(
                           FROM mailboxes AS b WHERE b.account_id = t.account_id) AS u
             UNION ALL
            SELECT d.storage_max, d.messages_max, d.storage, d.messages
-             FROM domain_quotas AS d WHERE d.domain = domain_of(t.account_id)) AS k
+             FROM domain_quotas AS d WHERE d.domain = (SELECT domain_of(t.account_id))) AS k
      WHERE t.id = trash
 $$;
 COMMENT ON FUNCTION may_exceed_quota_in_trash IS
@@ -126,7 +128,7 @@ BEGIN
                   FROM (VALUES (OLD.account_id, -1, OLD.size, OLD.messages), (NEW.account_id, 1, NEW.size, NEW.messages))
                        AS side (account, sign, size, messages)
                  WHERE account IS NOT NULL GROUP BY account) AS c
-          JOIN addresses AS a ON a.account_id = c.account AND a.is_primary
+         CROSS JOIN LATERAL (SELECT address FROM addresses WHERE account_id = c.account AND is_primary OFFSET 0) AS a
           JOIN domain_quotas AS d ON d.domain = split_part(a.address, '@', 2)
          WHERE (c.storage, c.messages, c.mailboxes) <> (0, 0, 0)
            AND NOT EXISTS (SELECT FROM absent_accounts AS k WHERE k.account_id = c.account);

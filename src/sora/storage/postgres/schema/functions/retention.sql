@@ -16,13 +16,22 @@ BEGIN
     SELECT max(k.id) INTO upto FROM (SELECT id FROM mailboxes WHERE id > after ORDER BY id LIMIT boxes) AS k;
     -- Save dates ascend with UIDs, so the message with the lowest UID is the oldest.
     FOR one IN
+        -- The mailboxes that the rules name are looked up once for each account, which may have thousands of others.
+        WITH ruled AS MATERIALIZED (
+            SELECT a.account_id, p.roots, p.root_ages
+              FROM (SELECT DISTINCT account_id FROM mailboxes WHERE id > after AND id <= upto) AS a
+             CROSS JOIN LATERAL (
+                   SELECT array_agg(p.name) AS roots, array_agg(u.age) AS root_ages
+                     FROM (SELECT name, special_use FROM mailboxes WHERE account_id = a.account_id OFFSET 0) AS p
+                     JOIN unnest(names, ages) AS u (name, age) ON p.name = u.name OR p.special_use = '\' || u.name) AS p
+             WHERE a.account_id <> 0
+        )
         SELECT b.id, now() - make_interval(secs => least(everywhere, r.age)) AS since
-          FROM mailboxes AS b
+          FROM mailboxes AS b JOIN ruled USING (account_id)
          CROSS JOIN LATERAL (
-               SELECT min(u.age) AS age FROM unnest(names, ages) AS u (name, age)
-                 JOIN mailboxes AS p ON p.account_id = b.account_id AND (p.name = u.name OR p.special_use = '\' || u.name)
-                WHERE p.id = b.id OR starts_with(b.name, p.name || '/')) AS r
-         WHERE b.id > after AND b.id <= upto AND b.messages > 0 AND b.account_id <> 0
+               SELECT min(u.age) AS age FROM unnest(ruled.roots, ruled.root_ages) AS u (root, age)
+                WHERE starts_with(b.name || '/', u.root || '/')) AS r
+         WHERE b.id > after AND b.id <= upto AND b.messages > 0
            AND NOT EXISTS (SELECT FROM held_accounts AS k WHERE k.account_id = b.account_id)
            AND (SELECT m.save_date FROM messages AS m WHERE m.mailbox_id = b.id ORDER BY m.uid LIMIT 1)
                < now() - make_interval(secs => least(everywhere, r.age))
