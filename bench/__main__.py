@@ -10,6 +10,7 @@ from pathlib import Path
 
 import attrs
 
+from bench.installation import run_installation_benchmark
 from bench.machine import count_processors, describe_machine, read_load_averages
 from bench.measurement import BenchmarkSizes
 from bench.report import (
@@ -81,6 +82,9 @@ def _parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
         help="use http://HOST:PORT/BUCKET, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (default: one in memory)",
     )
     distance.add_argument("--checkout", type=Path, metavar="DIR", help="measure the sora in DIR/.venv")
+    installation = parser.add_argument_group("the settings of the guides")
+    installation.add_argument("--installation", action="store_true", help="measure this; with --workers and --checkout")
+    installation.add_argument("--mbox", type=Path, metavar="FILE", help="the stored mail (default: 12 MB, generated)")
     options = parser.parse_args(arguments)
     if not 0 <= options.sync_ms <= _SYNC_MS_MAX:
         parser.error(f"--sync-ms must be from 0 to {_SYNC_MS_MAX}")
@@ -150,6 +154,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         from bench.distance.run import run_distance_benchmark
 
         return run_distance_benchmark(options)
+    if options.installation:
+        return run_installation_benchmark(options)
     if options.list:
         sys.stdout.writelines(
             f"{name:24} per {workload.item}{', repeated' if workload.is_repeated else ''}\n"

@@ -33,6 +33,7 @@ level = "warn"
 state = "{state}"
 [auth]
 bcrypt_cost = 10
+{auth}
 [uploader]
 {uploader}
 [tls]
@@ -62,6 +63,7 @@ class SoraServer(Server):
     process_groups = {"postgres": "postgres"}
     default_group = "python"
     jmap_path = "/jmap/api"
+    auth_settings = ""
     uploader_settings = 'wake_interval = "1s"'
     quiet_seconds = 1.75  # more than the uploader's wake_interval
 
@@ -120,6 +122,7 @@ class SoraServer(Server):
         text = _CONFIGURATION.format(
             workers="" if self._workers is None else f"workers = {self._workers}",
             state=self.state,
+            auth=self.auth_settings,
             uploader=self.uploader_settings,
             certificate=self._certificate,
             key=self._key,

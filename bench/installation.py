@@ -1,0 +1,203 @@
+"""`python -m bench --installation`: what sora costs with the settings of the guides, beside Dovecot with mdbox.
+
+The servers are restarted before each measurement, so every account is cold. Operations come at the pace of a real
+host, so they share little work. CPU times are those of all processes, with later jobs, and less that of idling.
+"""
+
+import argparse
+import contextlib
+import imaplib
+import mailbox
+import re
+import smtplib
+import ssl
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+
+from bench.guide_settings import read_domain_quota, read_guide_settings
+from bench.machine import measure_disk_usage
+from bench.messages import make_message
+from bench.report import print_line
+from bench.servers.dovecot import DovecotMdboxServer
+from bench.servers.server import PASSWORD, USER_COUNT, Server, ServerUnavailable, WorkloadSkipped, make_address
+from bench.servers.sora import SoraServer
+
+_PAUSE = 0.5
+"""Seconds between two operations: the deliveries of 8,640 people with 20 messages a day."""
+_QUIET_SECONDS = 25
+"""Time for the later jobs, and for PostgreSQL to publish its counts."""
+_IDLE_SECONDS = 60
+_FAMILY_SIZE = 4
+_MEGABYTE = 1e6
+
+Figures = dict[str, dict[str, float]]
+"""By the row of the table, and then by the name of the server."""
+
+
+class GuidedSoraServer(SoraServer):
+    """sora with quotas, a journal and a backup that follows it."""
+
+    uploader_settings = ""
+
+    def __init__(self, directory: Path, workers: int | None, checkout: Path | None) -> None:
+        super().__init__(directory, read_guide_settings(directory / "backup"), workers, checkout)
+        # As under systemd, verified passwords survive a restart.
+        self.auth_settings = f'cache_path = "{directory}"'
+
+    def set_up(self) -> None:
+        """Start the server, and run the commands of the guides."""
+        super().set_up()
+        self.run_command("quota", "set", "--domain", "example.org", "--storage", read_domain_quota())
+        self.run_command("backup")
+
+
+def _deliver_message(server: Server, content: bytes, users: Sequence[int]) -> None:
+    with smtplib.LMTP(*server.lmtp, "localhost", timeout=120) as client:
+        refused = client.sendmail("bob@example.net", [make_address(user) for user in users], content)
+        codes = [client.getreply()[0] for _ in users[1:]]
+    if refused or set(codes) - {250}:
+        raise ServerUnavailable(f"{server.name} has refused a message")
+
+
+def _deliver_new_mail(server: Server, user: int) -> None:
+    """Three messages in ten go to three people."""
+    users = [(user + step) % USER_COUNT + 1 for step in range(3 if user % 10 < 3 else 1)]
+    _deliver_message(server, make_message(1_000_000 + user, 6_000), users)
+
+
+def _poll_inbox(server: Server, user: int) -> None:
+    """Do what a phone does when it looks for new mail."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    with imaplib.IMAP4_SSL(*server.imaps, ssl_context=context, timeout=120) as client:
+        client.login(make_address(user), PASSWORD)
+        client.list()
+        client.select()
+        if client.uid("FETCH", "*", "(FLAGS)")[0] != "OK":
+            raise ServerUnavailable(f"{server.name} has refused a FETCH")
+
+
+def _read_counters(server: Server) -> dict[str, float]:
+    counters = {"CPU ms": 1_000 * sum(server.processes.read_cpu().values()), "seconds": time.monotonic()}
+    if isinstance(server, SoraServer):
+        with server.open_database() as database:
+            counters["transactions"] = database.count_transactions()
+    return counters
+
+
+@contextlib.contextmanager
+def _count_work(servers: Sequence[Server]) -> Iterator[Figures]:
+    """Yield a table that afterwards has the growth of each counter."""
+    before = [_read_counters(server) for server in servers]
+    growth: Figures = {}
+    yield growth
+    for server, former in zip(servers, before, strict=True):
+        for counter, value in _read_counters(server).items():
+            growth.setdefault(counter, {})[server.name] = value - former[counter]
+
+
+def _measure_idling(servers: Sequence[Server]) -> Figures:
+    """Return the growth of each counter in a second."""
+    with _count_work(servers) as growth:
+        time.sleep(_IDLE_SECONDS)
+    seconds = growth.pop("seconds")
+    return {counter: {name: row[name] / seconds[name] for name in row} for counter, row in growth.items()}
+
+
+def _measure_cold(servers: Sequence[Server], operation: Callable[[Server, int], None], idling: Figures) -> Figures:
+    """Return the growth of each counter for one operation. The family goes first, and lets the programs warm up."""
+    for server in servers:
+        server.restart()
+        for user in range(1, _FAMILY_SIZE + 1):
+            operation(server, user)
+    time.sleep(_QUIET_SECONDS)
+    users = range(_FAMILY_SIZE + 1, USER_COUNT + 1)
+    with _count_work(servers) as growth:
+        for user in users:
+            for server in servers:
+                operation(server, user)
+            time.sleep(_PAUSE)
+        time.sleep(_QUIET_SECONDS)
+    seconds = growth.pop("seconds")
+    return {
+        counter: {name: (row[name] - idling[counter][name] * seconds[name]) / len(users) for name in row}
+        for counter, row in growth.items()
+    }
+
+
+def _iterate_family_mail(mbox: Path | None) -> Iterator[bytes]:
+    if mbox is None:
+        yield from (make_message(number, 6_000 if number % 12 else 300_000) for number in range(400))
+        return
+    with contextlib.closing(mailbox.mbox(mbox, create=False)) as messages:
+        yield from (re.sub(rb"\r?\n", b"\r\n", messages.get_bytes(key)) for key in messages.iterkeys())
+
+
+def _fill_accounts(server: Server, mbox: Path | None) -> None:
+    server.add_filters(1, USER_COUNT)
+    for number, content in enumerate(_iterate_family_mail(mbox)):
+        _deliver_message(server, content, [number % _FAMILY_SIZE + 1])
+    for user in range(1, USER_COUNT + 1):
+        _deliver_message(server, make_message(500_000 + user, 6_000), [user])
+        _poll_inbox(server, user)
+    server.settle()
+
+
+def _measure_disk(server: Server) -> dict[str, float]:
+    """Return megabytes, without the backup. sora has had a checkpoint, as every 15 minutes."""
+    if not isinstance(server, SoraServer):
+        return {"disk, MB": sum(server.measure_stored_octets().values()) / _MEGABYTE}
+    with server.open_database() as database:
+        database.execute("CHECKPOINT")
+    folders = {"disk, MB": server.state}
+    for name in ("objects", "objects/journal", "postgres/data/base", "postgres/data/pg_wal", "cache"):
+        folders[f"disk, MB: {name}"] = server.state / name
+    return {row: measure_disk_usage(folder) / _MEGABYTE for row, folder in folders.items()}
+
+
+def _measure_everything(servers: Sequence[Server]) -> Figures:
+    time.sleep(_IDLE_SECONDS)
+    idling = _measure_idling(servers)
+    figures = {f"idle, {counter} a second": row for counter, row in idling.items()}
+    for server in servers:
+        memory = sum(sum(server.processes.read_memory(field).values()) for field in ("Pss_Anon", "Pss_Shmem"))
+        for row, value in ({"idle, MB of memory": memory / _MEGABYTE} | _measure_disk(server)).items():
+            figures.setdefault(row, {})[server.name] = value
+    for name, operation in (("cold delivery", _deliver_new_mail), ("cold poll", _poll_inbox)):
+        print_line(name)
+        figures |= {f"{name}, {counter}": row for counter, row in _measure_cold(servers, operation, idling).items()}
+    return figures
+
+
+def run_installation_benchmark(options: argparse.Namespace) -> int:
+    """Print the table. With `--checkout`, that sora is measured beside this one."""
+    with contextlib.ExitStack() as stack:
+        root = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="mail-bench-", ignore_cleanup_errors=True)))
+        root.chmod(0o755)
+        candidates = [GuidedSoraServer(root / "sora", options.workers, None), DovecotMdboxServer(root / "dovecot")]
+        if options.checkout is not None:
+            candidates.append(GuidedSoraServer(root / "other", options.workers, options.checkout))
+            candidates[-1].name = "other sora"
+        servers = []
+        for server in candidates:
+            server.directory.mkdir()
+            stack.callback(server.stop)
+            try:
+                server.set_up()
+                _fill_accounts(server, options.mbox)
+                servers.append(server)
+            except (ServerUnavailable, WorkloadSkipped) as error:
+                print_line(f"{server.name} is left out: {error}")
+        if candidates[0] not in servers:
+            return 1
+        figures = _measure_everything(servers)
+    names = [server.name for server in servers]
+    sys.stdout.write(f"| | {' | '.join(names)} |\n{'|---' * (len(names) + 1)}|\n")
+    for label, row in figures.items():
+        cells = (f"{row[name]:.1f}" if name in row else "" for name in names)
+        sys.stdout.write(f"| {label} | {' | '.join(cells)} |\n")
+    return 0
