@@ -81,10 +81,10 @@ def find_running_server(state_dir: Path) -> EmbeddedAddress | None:
 
 
 def choose_wal_settings(disk_octets: int) -> dict[str, str]:
-    """Return the sizes of the write-ahead log for a disk. A larger log needs fewer checkpoints."""
+    """Return the settings of the write-ahead log for a disk. A larger log needs fewer checkpoints."""
     most = min(max(int(disk_octets * _WAL_DISK_SHARE) >> 20, _WAL_MEGABYTES_MIN), _WAL_MEGABYTES_MAX)
-    # Segments that are kept for reuse need not be filled with zeros during a commit. PostgreSQL wants two of 16 MB.
-    return {"max_wal_size": f"{most}MB", "min_wal_size": f"{max(most // 8, 32)}MB"}
+    # Segments that a checkpoint keeps for reuse stay until they are filled again, which takes a quiet host months.
+    return {"max_wal_size": f"{most}MB", "wal_recycle": "off"}
 
 
 def find_data_directory(state_dir: Path) -> Path | None:
@@ -275,9 +275,9 @@ class EmbeddedPostgres:
             if binaries.major >= 17 and locale != "C":
                 command += ["--locale-provider=builtin", "--builtin-locale=C.UTF-8"]
             command += startup.make_sync_options(binaries.major)
-            command += startup.make_initial_settings(binaries.major, _INITIAL_SETTINGS)
             done = await startup.run_program(self._reactor, self._account.make_command(self._home, command))
             if await done.exit_status.wait() == 0:
+                startup.write_initial_settings(draft, binaries.major, _INITIAL_SETTINGS)
                 return draft
             complaint = done.error_line
         homes.remove_tree(draft, self._home)

@@ -107,12 +107,15 @@ def make_sync_options(major: int) -> list[str]:
     return [f"--sync-method={SYNC_METHOD}"] if major >= 17 else []
 
 
-def make_initial_settings(major: int, settings: dict[str, str]) -> list[str]:
-    """Return the options with which initdb writes settings to postgresql.conf; versions before 16 have none."""
+def write_initial_settings(data: Path, major: int, settings: dict[str, str]) -> None:
+    """Append settings to the postgresql.conf of a new cluster. Before version 16, initdb has no option for that."""
     if major >= 18:
         # Three processes for reading ahead are of no use to a mail store, which reads few pages at a time.
         settings = {**settings, "io_method": "sync"}
-    return [f"--set={name}={value}" for name, value in settings.items()] if major >= 16 else []
+    with act_in(data.parent), (data / "postgresql.conf").open("a") as file:
+        file.writelines(f"{name} = {value}\n" for name, value in settings.items())
+        file.flush()
+        os.fsync(file.fileno())
 
 
 def make_server_command(
