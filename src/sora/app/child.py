@@ -224,7 +224,6 @@ class ChildServer:
             roles=roles,
             sockets=sockets,
             search_cache=self._open_search_cache(orders),
-            delivery_octets_max=orders.octets,
             on_sign_in=self._send_sign_in,
             sign_in_key=orders.sign_in_key,
             report_fact=self._send_json,

@@ -227,7 +227,6 @@ class ParentServer(ServerService):
             configuration=configuration,
             database=database,
             sockets={},
-            octets=process_limits.find_delivery_octets_max(configuration, self._worker_count),
             sign_in_key=self._sign_in_key,
             state=self.configuration.embedded.state if database and self.configuration.database is None else None,
             page_slot=child.page_slot,

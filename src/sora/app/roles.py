@@ -21,7 +21,6 @@ from sora.app.wiring.proxy_listeners import FactReporter, ProxyListeners, ProxyO
 from sora.auth.throttle import FactListener
 from sora.config.host_role import HostRole, find_host_role
 from sora.config.model import Configuration
-from sora.core import limits
 from sora.core.process_requests import BEGIN_COMMAND, RequestMessage
 from sora.observe.meters import Snapshot
 
@@ -69,8 +68,6 @@ class ProcessPlan:
     sockets: Mapping[str, socket.socket] | None = None
     """The sockets that the parent has bound, by the names of servers. Servers without one are left out."""
     search_cache: "SharedSearchCache | None" = None
-    delivery_octets_max: int = limits.LMTP_TRANSACTION_OCTETS_MAX
-    """Limits the messages being delivered in memory."""
     on_sign_in: FactListener | None = None
     """Gets what the throttles of other processes must know."""
     sign_in_key: bytes | None = None
@@ -141,7 +138,6 @@ class ProcessRoles:
                 services,
                 only=plan.only,
                 sockets=plan.sockets,
-                delivery_octets_max=plan.delivery_octets_max,
                 on_sign_in=plan.on_sign_in,
                 sign_in_key=plan.sign_in_key,
             )

@@ -59,6 +59,13 @@ class LimitsSection:
         example="25mb",
     )
     max_connections: int = setting(integer(1, 1_000_000), 20_000, "Connections to one server, over all workers.")
+    message_memory: int = setting(
+        in_range(SIZE, 1_048_576),
+        limits.MESSAGE_MEMORY,
+        "Size of the large messages that each worker receives, reads or sends in memory. Further ones wait, if"
+        " necessary in an encrypted temporary file in the state directory. A single message always fits.",
+    )
+    spool_min_free: int = setting(SIZE, limits.SPOOL_FREE_MIN, "Disk space that this temporary file leaves free.")
     session_memory: int = setting(
         in_range(SIZE, 1024, limits.IMAP_DRAIN_MAX),
         limits.SESSION_MEMORY,

@@ -77,6 +77,10 @@ IMAP_LITERALS_MAX: Final = 131_072
 IMAP_LITERAL_COUNT_MAX: Final = 1_000
 WORKERS_MEMORY_MIN: Final = 1_610_612_736
 """Octets of memory that a server needs for workers of its own; with less, one process does everything."""
+MESSAGE_MEMORY: Final = 33_554_432
+"""Octets of large messages that a process has in memory for its clients (setting `message_memory`)."""
+SPOOL_FREE_MIN: Final = 536_870_912
+"""Octets of its disk that the spool leaves free (setting `spool_min_free`), because the database may need them."""
 SESSION_MEMORY: Final = 67_108_864
 """Octets of message data that a session may hold at once (setting `session_memory`), for an APPEND or a FETCH
 response."""
@@ -287,7 +291,6 @@ JMAP_STATE_MAX: Final = 200_000
 LMTP_LINE_MAX: Final = 4_096
 """Octets of one command line (RFC 5321 4.5.3.1.4 requires 512; extensions and SMTPUTF8 addresses need more)."""
 LMTP_RECIPIENTS_MAX: Final = 1_000
-LMTP_TRANSACTION_OCTETS_MAX: Final = 134_217_728
 
 # Passwords
 PASSWORD_MAX: Final = 1_024

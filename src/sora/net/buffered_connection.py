@@ -9,6 +9,7 @@ the coroutine is cancelled wherever it waits.
 import math
 from abc import ABC, abstractmethod
 from collections import deque
+from collections.abc import AsyncGenerator
 from typing import Final, Generic, TypeVar
 
 from twisted.internet.defer import CancelledError, Deferred
@@ -255,6 +256,20 @@ class BufferedConnection(Protocol, ABC, Generic[E]):
                 await self.wait_until_drained()
         finally:
             self.in_pieces = False
+
+    async def send_stream(self, blocks: AsyncGenerator[bytes, None]) -> None:
+        """Send each block after the peer has read the one before, and close the stream."""
+        self.in_pieces = True
+        try:
+            async for block in blocks:
+                await self.send_paced(block)
+        except OSError:
+            # The peer would take any further response for the rest of its message.
+            self.abort()
+            raise
+        finally:
+            self.in_pieces = False
+            await blocks.aclose()
 
     async def wait_until_drained(self) -> None:
         """Wait until the peer has read enough, and let other connections have their turn.

@@ -15,7 +15,7 @@ from twisted.internet.defer import Deferred
 from sora.aio import start
 from sora.auth.networks import Network
 from sora.core import limits
-from sora.core.errors import SoraError
+from sora.core.errors import SoraError, StorageFull
 from sora.core.origin import ForwardedOrigin
 from sora.mail.delivery.admission_journal import AdmissionJournal
 from sora.mail.delivery.deliver import Deliverer, count_delivery_outcome
@@ -29,9 +29,11 @@ from sora.observe.server_metrics import MESSAGE_SIZES, MESSAGES, REFUSED, SUCCES
 from sora.observe.tenant_metrics import TENANTS
 from sora.protocols.lmtp.commands import format_error_reply, reply
 from sora.protocols.lmtp.core import BeginTls, DeliverMessage, LmtpCore, ReadXclient, ResolveRecipient, SendReply
-from sora.protocols.lmtp.framer import Event, LmtpLine
+from sora.protocols.lmtp.framer import ContentPiece, Event, LmtpLine
 from sora.protocols.wire import xclient
 from sora.storage.requester import set_client_requester
+from sora.storage.transfers.budget import MemoryClaim, MessageMemory
+from sora.storage.transfers.incoming import ARRIVING_PIECE_MIN, IncomingMessage
 
 IDLE_TIMEOUT: Final = 300.0
 """Seconds until the next octet of a peer (RFC 5321 4.5.3.2.7)."""
@@ -47,19 +49,6 @@ _COUNTED_VERBS: Final = frozenset((b"DATA", b"HELP", b"LHLO", b"MAIL", b"NOOP", 
 _RECEIVED: Final = MESSAGES.labels("lmtp", "received", SUCCESS)
 
 
-@attrs.define
-class LmtpMemory:
-    """Octets of messages that all connections are receiving or storing."""
-
-    octets_max: int = limits.LMTP_TRANSACTION_OCTETS_MAX
-    octets: int = 0
-
-    def add(self, difference: int) -> bool:
-        """Add to the count; return whether it is within the limit."""
-        self.octets += difference
-        return self.octets <= self.octets_max
-
-
 @attrs.frozen
 class LmtpServices:
     """The services and limits that the LMTP connections of one server share."""
@@ -67,7 +56,7 @@ class LmtpServices:
     deliverer: Deliverer
     hostname: str
     connection_limits: ConnectionLimits
-    memory: LmtpMemory = attrs.field(factory=LmtpMemory)
+    memory: MessageMemory = attrs.field(factory=MessageMemory)
     max_message_size: int = limits.MESSAGE_MAX
     recipients_max: int = limits.LMTP_RECIPIENTS_MAX
     journal: AdmissionJournal | None = None
@@ -82,8 +71,9 @@ class LmtpProtocol(LmtpConnectionBase[DeliveryTarget]):
         super().__init__(services.connection_limits)
         self._services = services
         self._core = self._make_core()
-        self._counted_octets = 0
-        self._octets_in_delivery = 0
+        self._incoming: IncomingMessage | None = None
+        """The beginning of a large message."""
+        self._is_delivering = False
 
     # ------------------------------------------------------------ called by the connection
 
@@ -91,16 +81,17 @@ class LmtpProtocol(LmtpConnectionBase[DeliveryTarget]):
         if not self._stopping:
             self.start_idle_timeout()
         events = self._core.feed(data)
-        self._count_octets()
+        if self._core.held_octets >= ARRIVING_PIECE_MIN and (piece := self._core.drain_piece()).data:
+            events.append(piece)
         return events
 
     @property
     def is_idle(self) -> bool:
         """Whether the connection may be closed: no transaction is open."""
-        return self._core.is_idle and not self.has_pending_events and not self._octets_in_delivery
+        return self._core.is_idle and not self.has_pending_events and not self._is_delivering
 
     def handle_timeout(self) -> None:
-        if self._octets_in_delivery:
+        if self._is_delivering:
             self.set_timeout(STOP_GRACE)
         elif self.closing:
             self.abort()
@@ -112,8 +103,7 @@ class LmtpProtocol(LmtpConnectionBase[DeliveryTarget]):
             self.set_timeout(STOP_GRACE)
 
     def handle_disconnect(self) -> None:
-        self._services.memory.add(self._octets_in_delivery - self._counted_octets)
-        self._counted_octets = self._octets_in_delivery
+        self._drop_incoming()
         super().handle_disconnect()
 
     def stop(self) -> None:
@@ -136,6 +126,9 @@ class LmtpProtocol(LmtpConnectionBase[DeliveryTarget]):
     async def handle_event(self, event: Event) -> None:
         since = perf_counter()
         step = self._core.handle_event(event)
+        if isinstance(event, ContentPiece):
+            await self._keep_chunks()
+            return
         if isinstance(step, SendReply):
             self.send_step(step)
             if isinstance(event, LmtpLine) and not step.data.startswith(b"354"):
@@ -147,6 +140,23 @@ class LmtpProtocol(LmtpConnectionBase[DeliveryTarget]):
             await self._resolve_recipients(step)
         else:
             await self._deliver_message(step)
+        if not isinstance(event, LmtpLine) and self._core.expects_chunks:
+            if self._core.held_octets >= ARRIVING_PIECE_MIN:
+                await self._keep_chunks()
+        elif self._incoming is not None and not self._core.expects_chunks:
+            self._drop_incoming()
+
+    async def _keep_chunks(self) -> None:
+        """Take the content that the core has collected."""
+        if self._incoming is None:
+            self._incoming = IncomingMessage(self._services.memory)
+        if self._incoming.add_piece(self._core.drain_chunks()):
+            await self._incoming.spool_pieces()
+
+    def _drop_incoming(self) -> None:
+        if self._incoming is not None:
+            self._incoming.close()
+            self._incoming = None
 
     async def _resolve_recipients(self, first: ResolveRecipient) -> None:
         """Look up the recipients of this RCPT and of those that wait after it in one query."""
@@ -178,21 +188,26 @@ class LmtpProtocol(LmtpConnectionBase[DeliveryTarget]):
             origin.proto or self._name_protocol(step),
             origin.host,
         )
-        since, size = perf_counter(), len(step.data)
+        since = perf_counter()
+        content: bytes | IncomingMessage = step.data
+        size = len(step.data)
+        if self._incoming is not None:
+            content = self._incoming
+            self._incoming = None
+            content.add_piece(step.data)
+            size = content.size
         MESSAGE_SIZES.labels("lmtp").observe(size)
         _RECEIVED.inc()
-        self._octets_in_delivery += size
-        self._count_octets()
+        self._is_delivering = True
         self.flush()
-        answers: list[DeliveryOutcome] = await self.server_factory.deliver_detached(
-            self, envelope, step.recipients, step.data
-        )
+        answers: list[DeliveryOutcome] = await self.server_factory.deliver_detached(envelope, step.recipients, content)
+        self._is_delivering = False
         self.set_timeout(STOP_GRACE if self._stopping else self.connection_limits.idle_timeout)
         self.send(b"".join(map(_format_outcome, step.recipients, answers)))
         if not self._events:
             # The peer can continue while the delivery is counted.
             self.flush()
-        self._log_delivery(step, answers)
+        self._log_delivery(step, size, answers)
         for target, answer in zip(step.recipients, answers, strict=True):
             count_delivery_outcome(answer)
             if TENANTS.is_counting and not isinstance(answer, SoraError):
@@ -202,7 +217,9 @@ class LmtpProtocol(LmtpConnectionBase[DeliveryTarget]):
             REFUSALS.record_outcomes(refused)
         self.record_command("DATA", since, classify_failure(refused[0]) if len(refused) == len(answers) else None)
 
-    def _log_delivery(self, step: DeliverMessage[DeliveryTarget], answers: Sequence[DeliveryOutcome]) -> None:
+    def _log_delivery(
+        self, step: DeliverMessage[DeliveryTarget], size: int, answers: Sequence[DeliveryOutcome]
+    ) -> None:
         if not server_log.log_settings.shows_info:
             return
         pairs = zip(step.recipients, answers, strict=True)
@@ -211,35 +228,12 @@ class LmtpProtocol(LmtpConnectionBase[DeliveryTarget]):
             "message from <{sender}>, {size} octets: {to}",
             event="message",
             sender=step.mail.sender,
-            size=len(step.data),
+            size=size,
             to=to,
         )
 
-    def forget_message(self, size: int) -> None:
-        """Release the memory of a message of `size` octets."""
-        self._octets_in_delivery -= size
-        if self.lost:
-            self._services.memory.add(-size)
-            self._counted_octets -= size
-        else:
-            self._count_octets()
-
     def _name_protocol(self, step: DeliverMessage[DeliveryTarget]) -> str:
         return f"{'UTF8' if step.mail.utf8 else ''}LMTP{'S' if self.is_private else ''}"
-
-    def _count_octets(self) -> None:
-        """Update the count of this connection's octets; drop a message that exceeds the memory."""
-        held = self._core.held_octets + self._octets_in_delivery
-        if held == self._counted_octets:
-            return
-        memory = self._services.memory
-        fits = memory.add(held - self._counted_octets)
-        self._counted_octets = held
-        if not fits and held > self._octets_in_delivery:
-            self._core.drop_content()
-            held = self._core.held_octets + self._octets_in_delivery
-            memory.add(held - self._counted_octets)
-            self._counted_octets = held
 
 
 def _find_counted_verb(line: LmtpLine) -> str:
@@ -277,39 +271,40 @@ class LmtpFactory(ClientConnectionFactory[LmtpProtocol]):
         super().__init__(LmtpProtocol, services)
         self._deliveries_running = 0
 
-    def adopt(self, services: LmtpServices) -> None:
-        super().adopt(attrs.evolve(services, memory=self.services.memory))
-
     @property
     def has_background_work(self) -> bool:
         """Whether a message is being stored, perhaps for a closed connection."""
         return bool(self._deliveries_running)
 
     def deliver_detached(
-        self, connection: LmtpProtocol, envelope: DeliveryEnvelope, targets: Sequence[DeliveryTarget], data: bytes
+        self, envelope: DeliveryEnvelope, targets: Sequence[DeliveryTarget], data: bytes | IncomingMessage
     ) -> "Deferred[list[DeliveryOutcome]]":
         """Deliver a message. Neither a closed connection nor cancelling the result stops the delivery."""
         answer: Deferred[list[DeliveryOutcome]] = Deferred()
         self._deliveries_running += 1
-        start(self._run_delivery(answer, connection, envelope, targets, data))
+        start(self._run_delivery(answer, envelope, targets, data))
         return answer
 
     async def _run_delivery(
         self,
         answer: Deferred[list[DeliveryOutcome]],
-        connection: LmtpProtocol,
         envelope: DeliveryEnvelope,
         targets: Sequence[DeliveryTarget],
-        data: bytes,
+        data: bytes | IncomingMessage,
     ) -> None:
         outcomes: list[DeliveryOutcome] | Exception
         set_client_requester()
         try:
-            outcomes = await self.services.deliverer.deliver(envelope, targets, data)
+            if isinstance(data, bytes):
+                outcomes = await self.services.deliverer.deliver(envelope, targets, data)
+            else:
+                with MemoryClaim(self.services.memory):
+                    outcomes = await self.services.deliverer.deliver(envelope, targets, await data.read_all())
+        except StorageFull as error:
+            outcomes = [error] * len(targets)
         except Exception as error:  # noqa: BLE001  the error goes to the caller
             outcomes = error
         self._deliveries_running -= 1
-        connection.forget_message(len(data))
         self.check_drained()
         if answer.called:
             return

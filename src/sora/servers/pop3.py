@@ -32,6 +32,8 @@ from sora.protocols.pop3.commands import (
 from sora.protocols.pop3.responses import err, ok
 from sora.protocols.sasl.steps import SaslError
 from sora.storage.interfaces.model import Actor
+from sora.storage.transfers.budget import MemoryClaim, MessageMemory
+from sora.storage.transfers.outgoing import stream_answer
 
 LANGUAGES: Final = {"en": "English", "i-default": "English"}
 
@@ -43,6 +45,7 @@ class Pop3Services:
     connection_limits: ConnectionLimits
     maildrops: Maildrops
     greeting: str = "sora ready"
+    memory: MessageMemory = attrs.field(factory=MessageMemory)
 
 
 class Pop3Protocol(Pop3ConnectionBase):
@@ -306,18 +309,23 @@ class Pop3Protocol(Pop3ConnectionBase):
         return answer
 
     async def handle_retr(self, maildrop: Maildrop, number: int) -> None:
-        message = await self._services.maildrops.read_message(maildrop, number)
+        size = await self._send_message("{size} octets", self._services.maildrops.read_message(maildrop, number))
         _RETRIEVED.inc()
-        self.peak_message_octets = max(self.peak_message_octets, len(message))
-        await self._send_message(f"{len(message)} octets", message)
+        self.peak_message_octets = max(self.peak_message_octets, size)
 
     async def handle_top(self, maildrop: Maildrop, number: int, lines: int) -> None:
-        await self._send_message("the top follows", await self._services.maildrops.top(maildrop, number, lines))
+        await self._send_message("the top follows", self._services.maildrops.top(maildrop, number, lines))
 
-    async def _send_message(self, text: str, message: bytes) -> None:
-        self.send(ok(text))
-        for piece in responses.stuff_dots(message):
-            await self.send_paced(piece)
+    async def _send_message(self, text: str, reading: Awaitable[bytes]) -> int:
+        """Read and send a message within the memory budget, and return its size."""
+        with MemoryClaim(self._services.memory):
+            message = await reading
+            size = len(message)
+            stream = stream_answer(responses.stuff_dots(message), size)
+            del message
+            self.send(ok(text.format(size=size)))
+            await self.send_stream(stream)
+        return size
 
     def handle_noop(self, _: Maildrop) -> bytes:
         return ok("done")

@@ -18,10 +18,12 @@ from sora.mail.delivery.admission_journal import AdmissionJournal
 from sora.mail.filing_decision import DeliveryEnvelope, DeliveryOutcome, DeliveryTarget
 from sora.net.connection_limits import ConnectionLimits
 from sora.net.timer_wheel import TimerWheel
-from sora.servers.lmtp import IDLE_TIMEOUT, PRIVATE_NETWORKS, LmtpFactory, LmtpMemory, LmtpProtocol, LmtpServices
+from sora.servers.lmtp import IDLE_TIMEOUT, PRIVATE_NETWORKS, LmtpFactory, LmtpProtocol, LmtpServices
 from sora.storage.interfaces.accounts import AccountStatus, RecipientRow
 from sora.storage.interfaces.deliveries import Delivery
 from sora.storage.interfaces.model import InsertedMessage
+from sora.storage.transfers.budget import MessageMemory
+from sora.storage.transfers.spool import SpoolFile
 
 BEGIN = b"LHLO client.example\r\nMAIL FROM:<s@example.net>\r\n"
 
@@ -67,7 +69,6 @@ class LmtpCase(SynchronousTestCase):
                 allowed_networks=PRIVATE_NETWORKS,
                 max_connections=3,
             ),
-            memory=LmtpMemory(2000),
             max_message_size=1500,
         )
         self.factory = LmtpFactory(self.services)
@@ -213,38 +214,81 @@ class DisconnectTests(LmtpCase):
         protocol, _ = self.connect()
         protocol.dataReceived(BEGIN + b"RCPT TO:<a@b.c>\r\nDATA\r\nx\r\n.\r\n")
         self.lose(protocol)
-        self.assertEqual(self.services.memory.octets, 3)
         self.deliveries.gate.callback(None)
         self.assertEqual(len(self.deliveries.delivered), 1)
-        self.assertEqual(self.services.memory.octets, 0)
 
     def test_lmtp_discards_a_partial_message_when_the_client_disconnects(self) -> None:
         protocol, _ = self.connect()
         protocol.dataReceived(BEGIN + b"RCPT TO:<a@b.c>\r\nDATA\r\n" + b"x" * 500)
-        self.assertGreater(self.services.memory.octets, 400)
         self.lose(protocol)
-        self.assertEqual((self.services.memory.octets, self.deliveries.delivered), (0, []))
+        self.assertEqual(self.deliveries.delivered, [])
+
+
+class LargeMessageTests(LmtpCase):
+    MESSAGE = b"".join(b"line %d\r\n" % number for number in range(60_000))
+    ENVELOPE = BEGIN + b"RCPT TO:<a@b.c>\r\nRCPT TO:<d@b.c>\r\n"
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.memory = MessageMemory(1_000_000)
+        self.factory = LmtpFactory(attrs.evolve(self.services, memory=self.memory, max_message_size=1_000_000))
+
+    def send(self, data: bytes) -> tuple[LmtpProtocol, StringTransport]:
+        protocol, transport = self.connect()
+        for start in range(0, len(data), 50_001):
+            protocol.dataReceived(data[start : start + 50_001])
+        return protocol, transport
+
+    def assert_delivered(self, *messages: bytes) -> None:
+        self.assertTrue([raw for _, _, raw in self.deliveries.delivered] == list(messages))
+        self.assertEqual((self.memory.octets, self.memory.spool.block_count), (0, 0))
+
+    def test_large_messages_wait_for_memory_while_a_small_one_passes(self) -> None:
+        self.memory.acquire(1_000_000)
+        waiting = [self.send(self.ENVELOPE + b"DATA\r\n" + self.MESSAGE + b".\r\n") for _ in range(2)]
+        self.send(self.ENVELOPE + b"DATA\r\nx\r\n.\r\n")
+        self.memory.release(1_000_000)
+        self.assert_delivered(b"x\r\n", self.MESSAGE, self.MESSAGE)
+        self.assertEqual([transport.value().count(b"> stored") for _, transport in waiting], [2, 2])
+
+    def test_large_and_small_bdat_chunks_keep_their_order(self) -> None:
+        chunks = [b"a", self.MESSAGE, *[b"%999d" % number for number in range(150)]]
+        commands = b"".join(b"BDAT %d\r\n%bNOOP\r\n" % (len(chunk), chunk) for chunk in chunks)
+        self.send(self.ENVELOPE + commands + b"BDAT 1 LAST\r\nz")
+        self.assert_delivered(b"".join(chunks) + b"z")
+
+    def test_nothing_of_an_abandoned_message_gets_into_the_next(self) -> None:
+        chunk = b"BDAT %d\r\n%b" % (len(self.MESSAGE), self.MESSAGE)
+        for abandoned in (
+            chunk + self.ENVELOPE,
+            BEGIN + chunk + b"RCPT TO:<a@b.c>\r\n",
+            self.ENVELOPE + chunk + b"RSET\r\n" + self.ENVELOPE,
+            self.ENVELOPE + b"DATA\r\n" + 2 * self.MESSAGE + b".\r\n" + self.ENVELOPE,
+        ):
+            self.lose(self.send(abandoned + b"BDAT 1 LAST\r\nz")[0])
+        self.assert_delivered(*[b"z"] * 4)
+
+    def test_disconnecting_empties_the_spool(self) -> None:
+        protocol, _ = self.send(self.ENVELOPE + b"DATA\r\n" + self.MESSAGE)
+        self.assertGreater(self.memory.spool.block_count, 0)
+        self.lose(protocol)
+        self.assert_delivered()
+
+    def test_each_recipient_gets_452_if_memory_and_disk_are_full(self) -> None:
+        self.memory.spool = SpoolFile(free_min=2**62)
+        connection = self.send(self.ENVELOPE + b"DATA\r\n" + self.MESSAGE)
+        self.assertEqual(self.talk(connection, b".\r\n"), ["452 4.3.1"] * 2)
+        self.assert_delivered()
 
 
 class LimitTests(LmtpCase):
     """L1 for LMTP: limits on the memory and the time that a peer can use."""
 
-    def test_lmtp_answers_452_when_message_memory_is_exhausted(self) -> None:
-        first, second = self.connect(), self.connect()
-        start = BEGIN + b"RCPT TO:<a@b.c>\r\nRCPT TO:<d@b.c>\r\nDATA\r\n"
-        self.talk(first, start + b"x" * 1200)
-        self.talk(second, start + b"y" * 1200)
-        self.assertLess(self.services.memory.octets, 1300)
-        self.assertEqual(self.talk(second, b"\r\n.\r\n"), ["452 4.3.1"] * 2)
-        self.assertEqual(self.talk(first, b"\r\n.\r\n"), ["250 2.1.5"] * 2)
-        self.assertEqual(self.services.memory.octets, 0)
-        self.assertEqual(self.talk(second, start[21:] + b"z\r\n.\r\n")[-2:], ["250 2.1.5"] * 2)
-
     def test_lmtp_does_not_buffer_an_endless_command_line(self) -> None:
         protocol, _ = self.connect()
         for _ in range(100):
             protocol.dataReceived(b"x" * 1000)
-        self.assertLessEqual(self.services.memory.octets, 4096)
+        self.assertLessEqual(protocol._core.held_octets, 4096)
 
     def test_idle_lmtp_client_gets_421_after_five_minutes(self) -> None:
         protocol, transport = self.connect()

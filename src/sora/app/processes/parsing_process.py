@@ -9,6 +9,7 @@ allocation beyond the limit of its address space fails.
 """
 
 import contextlib
+import ctypes
 import gc
 import io
 import os
@@ -74,6 +75,8 @@ class ParsingAnswer(NamedTuple):
     """Size of the result in the shared memory."""
 
 
+_KEPT_OCTETS_MAX: Final = 4_194_304
+"""After a larger message, its memory goes back to the system. glibc would keep it while the process is idle."""
 ORDER_FORMAT: Final = struct.Struct("=QQdQ?")
 ANSWER_FORMAT: Final = struct.Struct("=QQ")
 
@@ -135,13 +138,16 @@ class ParsingProcess:
             received, descriptors, _, _ = socket.recv_fds(self._channel, ORDER_FORMAT.size, 1)
             if len(received) < ORDER_FORMAT.size or not descriptors:
                 return
+            order = ParsingOrder(*ORDER_FORMAT.unpack(received))
             try:
-                outcome, octets = self._run_order(ParsingOrder(*ORDER_FORMAT.unpack(received)), descriptors[0])
+                outcome, octets = self._run_order(order, descriptors[0])
             finally:
                 os.close(descriptors[0])
             self._send_answer(outcome, octets)
             if outcome is ParsingOutcome.OUT_OF_MEMORY:
                 return
+            if order.data_octets > _KEPT_OCTETS_MAX and (trim := getattr(ctypes.CDLL(None), "malloc_trim", None)):
+                trim(0)
 
     def _send_answer(self, outcome: ParsingOutcome, octets: int) -> None:
         self._channel.sendall(ANSWER_FORMAT.pack(outcome, octets))

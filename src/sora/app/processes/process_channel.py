@@ -60,8 +60,6 @@ class ChildOrders:
     """The database, prepared by the parent; None if no server needs one."""
     sockets: dict[str, int]
     """Which of the child's descriptors is the listening socket of which server."""
-    octets: int
-    """Maximum size of all messages being delivered in memory, in octets."""
     sign_in_key: bytes
     """The key with which all workers make the digests of failed passwords."""
     change_page: int | None = None

@@ -9,7 +9,6 @@ import attrs
 from sora.config import host_resources
 from sora.config.model import Configuration
 from sora.config.storage import DatabaseSection
-from sora.core import limits
 from sora.storage.postgres.connection.settings import DatabaseSettings
 
 POOL_MIN: Final = 2
@@ -70,11 +69,6 @@ def limit_pool(settings: DatabaseSettings, most: int) -> DatabaseSettings:
 def count_threads(workers: int, asked: int | None = None) -> int:
     """Return the number of threads of a worker: its share of the wanted threads, or of the spare processors."""
     return max(1, (asked or max(1, host_resources.count_usable_processors() - 1)) // workers)
-
-
-def find_delivery_octets_max(configuration: Configuration, workers: int) -> int:
-    """Return how many octets of messages a worker may hold during deliveries: at least the largest message."""
-    return divide_limit(limits.LMTP_TRANSACTION_OCTETS_MAX, workers, least=configuration.limits.message_max)
 
 
 def find_cache_directory(configuration: Configuration) -> Path:

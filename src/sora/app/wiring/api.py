@@ -180,6 +180,7 @@ class HttpApiServers:
             reactor=self._reactor,
             connection_limits=self._make_connection_limits(server),
             bounds=self._make_server_limits(server),
+            message_memory=self._services.message_memory,
         )
         if server.tls:
             hostname = find_hostname(self._configuration, server)

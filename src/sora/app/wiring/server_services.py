@@ -31,9 +31,12 @@ from sora.mail.searching.searcher import Searcher
 from sora.mail.searching.shared_search_cache import SharedSearchCache
 from sora.mail.selected.mailbox_state_cache import MailboxStateCache
 from sora.mail.selected.message_changer import MessageChanger
+from sora.storage.disk.file_threads import FileThreads
 from sora.storage.interfaces.accounts import SenderLookup
 from sora.storage.interfaces.deliveries import Delivery
 from sora.storage.interfaces.model import BodyRef
+from sora.storage.transfers.budget import MessageMemory
+from sora.storage.transfers.spool import SpoolFile
 
 if TYPE_CHECKING:
     from sora.app.cells.cell_lookups import AllCellsLookup, CellQueries
@@ -79,6 +82,15 @@ class ServerServices(ProcessServices):
         journals = (self.journal, self.admission_journal)
         await aio.gather([aio.start(journal.stop()) for journal in journals if journal is not None])
         self.parsing.stop()
+
+    @cached_property
+    def message_memory(self) -> MessageMemory:
+        """The budget for the messages of all clients, with its spool."""
+        section = self.configuration.limits
+        thread = FileThreads(self.reactor, 1, "spool")
+        self.storage.closers.append(partial(maybeDeferred, thread.stop))
+        spool = SpoolFile(self.configuration.embedded.state, section.spool_min_free)
+        return MessageMemory(section.message_memory, spool=spool, run_on_spool=thread.run, clock=self.reactor)
 
     # ------------------------------------------------------------ accounts
 

@@ -49,7 +49,7 @@ from sora.servers.http.memory import SendingMemory
 from sora.servers.imap.dispatch import ImapFactory
 from sora.servers.imap.services import CapabilityFilter, ImapServices, find_hidden_capabilities, normalize_capabilities
 from sora.servers.imap.table import COMMANDS
-from sora.servers.lmtp import IDLE_TIMEOUT, PRIVATE_NETWORKS, LmtpFactory, LmtpMemory, LmtpServices
+from sora.servers.lmtp import IDLE_TIMEOUT, PRIVATE_NETWORKS, LmtpFactory, LmtpServices
 from sora.servers.managesieve import ManageSieveFactory, ManageSieveServices
 from sora.servers.mta.dovecot_auth import DovecotAuthFactory, DovecotAuthServices
 from sora.servers.mta.lookups import PolicyFactory, PolicyServices, SocketmapFactory, SocketmapServices
@@ -77,7 +77,6 @@ class MailListeners(ProxyListeners):
         *,
         only: str | None = None,
         sockets: Mapping[str, socket.socket] | None = None,
-        delivery_octets_max: int = limits.LMTP_TRANSACTION_OCTETS_MAX,
         on_sign_in: FactListener | None = None,
         sign_in_key: bytes | None = None,
     ) -> None:
@@ -93,7 +92,6 @@ class MailListeners(ProxyListeners):
         )
         super().__init__(configuration, reactor, sockets=sockets)
         self.services = services
-        self._delivery_octets_max = delivery_octets_max
         self._threads = ThreadPool(0, 1, name="hashes")
         self._missed_endings = MissedEndingsCheck(store.accounts, self.find_factories, reactor)
         self._unsubscribe = store.feed.subscribe_to_all(self._handle_change, urgency=FeedUrgency.NEVER)
@@ -278,6 +276,7 @@ class MailListeners(ProxyListeners):
             part_reader=services.part_reader,
             wake_uploader=services.wake_uploader,
             append_limit=configuration.append_limit(server),
+            memory=services.message_memory,
             session_memory=configuration.limits.session_memory,
             command_timeout=server.command_timeout,
             jmap_session_url=find_jmap_session(self.configuration),
@@ -334,7 +333,7 @@ class MailListeners(ProxyListeners):
                 idle_timeout=IDLE_TIMEOUT,
                 networks=configuration.trusted_networks(server) or PRIVATE_NETWORKS,
             ),
-            memory=LmtpMemory(self._delivery_octets_max),
+            memory=self.services.message_memory,
             max_message_size=configuration.max_message_size(server),
         )
 
@@ -353,6 +352,7 @@ class MailListeners(ProxyListeners):
             connection_limits=self._make_connection_limits(
                 server, idle_timeout=server.idle_timeout + 60.0, signs_in=True
             ),
+            memory=self.services.message_memory,
             maildrops=Maildrops(
                 self._mailbox_states,
                 self.services.store.messages,

@@ -159,6 +159,7 @@ def _make_user_services(
         run_parsing=process.parsing.run_by_size,
         wake_uploader=process.wake_uploader,
         sending_memory=sending_memory,
+        message_memory=process.message_memory,
         event_listeners=event_listeners,
         # Signing in, and passwords
         gate=gate,

@@ -2,6 +2,8 @@
 
 A page is one query; its bodies are read in portions of at most `IMAP_BODY_PAGE_MAX` octets (or one body). A body that
 cannot be read is replaced by its error and does not affect other messages.
+
+Each portion waits for the memory budget of the running client. A caller frees its bodies by emptying their list.
 """
 
 from array import array
@@ -28,6 +30,7 @@ from sora.mime.excerpt import BodyExcerpt, BodySpan
 from sora.mime.outline import BodyOutline
 from sora.storage.interfaces.mail_store import BodyReader, MessageStore
 from sora.storage.interfaces.model import BodyRef, FetchRow, FetchWant, ListedMessages, LocatedMessages, MailboxRow
+from sora.storage.transfers.budget import reserve_memory
 
 _UNREADABLE_TEXT: Final = "the message cannot be read now"
 
@@ -54,7 +57,7 @@ class WholeMessages:
     internal_dates: Sequence[int]
     """Seconds since 1970, UTC."""
     traces: Sequence[bytes]
-    bodies: Sequence[BodyOrExcerpt]
+    bodies: list[BodyOrExcerpt]
     """The bodies without trace headers, their chosen spans, or the reasons why they cannot be read now."""
 
     @property
@@ -62,6 +65,10 @@ class WholeMessages:
         """The bodies if all could be read and none is empty, else None."""
         bodies = [body for body in self.bodies if isinstance(body, bytes) and body]
         return bodies if len(bodies) == len(self.bodies) else None
+
+    def clear(self) -> None:
+        """Let go of the bodies."""
+        self.bodies.clear()
 
     def __iter__(self) -> Iterator[ReadMessage]:
         """Yield the messages one by one, as a page of `read_pages` has them."""
@@ -123,9 +130,9 @@ class MessageReader:
                 async for page in self._add_excerpts(single_row, choose_spans):
                     yield page
                 return
-            bodies = await self._read_bodies(single_row)
             if single_row:
-                yield [ReadMessage(row, bodies.get(row.uid)) for row in single_row]
+                await reserve_memory(_measure_rows(single_row))
+                yield await self._read_bodies(single_row)
             return
         async for rows in self._read_row_pages(mailbox, uids, want):
             if rows and rows[-1].uid == uids[-1]:
@@ -170,14 +177,15 @@ class MessageReader:
         async for page, located in read_overlapping(list(pages), partial(self._locate_messages, mailbox)):
             if page is pages[-1]:
                 self._prefetch_after_miss(mailbox.id, located.hashes, next_uids, choose_spans)
-            parts: AsyncIterator[tuple[slice, Sequence[BodyOrExcerpt]]]
+            parts: AsyncIterator[tuple[slice, list[BodyOrExcerpt]]]
             if choose_spans is not None and self._has_large(located.sizes):
                 wanted = [_want_located(located, at, choose_spans) for at in range(len(located.uids))]
                 parts = self.read_portions(await self.plan_readings(wanted))
             else:
                 portions = split_sizes(located.sizes, self._body_page_max)
-                whole_parts = read_overlapping(portions, partial(self._read_located_bodies, located))
-                parts = whole_parts
+                parts = read_overlapping(
+                    portions, partial(self._read_located_bodies, located), partial(_measure_part, located.sizes)
+                )
             async for part, bodies in parts:
                 yield WholeMessages(located.uids[part], located.internal_dates[part], located.traces[part], bodies)
 
@@ -203,15 +211,20 @@ class MessageReader:
 
     def read_portions(self, readings: Sequence[BodyReading]) -> AsyncIterator[tuple[slice, list[BodyOrExcerpt]]]:
         """Yield slices of `readings` with their results, each with a bounded number of octets."""
-        portions = split_sizes([reading.size for reading in readings], self._body_page_max)
-        return read_overlapping(portions, lambda portion: self.read_planned(readings[portion]))
+        sizes = [reading.size for reading in readings]
+        portions = split_sizes(sizes, self._body_page_max)
+        return read_overlapping(
+            portions, lambda portion: self.read_planned(readings[portion]), partial(_measure_part, sizes)
+        )
 
     def _has_large(self, sizes: Iterable[int]) -> bool:
         return self._excerpts is not None and max(sizes, default=0) >= self._excerpts.min_size
 
     @returns_deferred
     async def _plan_and_read(self, wanted: WantedBody) -> list[BodyOrExcerpt]:
-        return await self.read_planned(await self.plan_readings([wanted]))
+        (reading,) = await self.plan_readings([wanted])
+        await reserve_memory(reading.size)
+        return await self.read_planned([reading])
 
     async def _add_excerpts(
         self, rows: list[FetchRow], choose_spans: MessageSpanChooser
@@ -219,7 +232,9 @@ class MessageReader:
         """Do as `_add_bodies` for rows that all name their body."""
         wanted = [WantedBody(cast(BodyRef, row.ref), partial(choose_spans, row.trace or b"")) for row in rows]
         async for part, bodies in self.read_portions(await self.plan_readings(wanted)):
-            yield list(map(_make_read_message, rows[part], bodies))
+            page = list(map(_make_read_message, rows[part], bodies))
+            bodies.clear()
+            yield page
 
     async def _read_one_and_prefetch(
         self, mailbox: MailboxRow, uid: int, next_uids: Sequence[int], choose_spans: MessageSpanChooser | None
@@ -230,10 +245,11 @@ class MessageReader:
         if position < 0:
             return None
         part = slice(position, position + 1)
-        reading: Awaitable[Sequence[BodyOrExcerpt]]
+        reading: Awaitable[list[BodyOrExcerpt]]
         if choose_spans is not None and self._has_large(located.sizes[part]):
             reading = self._plan_and_read(_want_located(located, position, choose_spans))
         else:
+            await reserve_memory(located.sizes[position])
             reading = self._read_located_bodies(located, part)
         if next_uids:
             self._prefetch(located, next_uids, choose_spans)
@@ -284,7 +300,7 @@ class MessageReader:
         if None in bodies:
             return None
         dates, traces = cached_locations.read_dates(locations), cached_locations.read_traces(locations)
-        return WholeMessages(uids, dates, traces, cast("list[bytes | Exception]", bodies))
+        return WholeMessages(uids, dates, traces, cast("list[BodyOrExcerpt]", bodies))
 
     @returns_deferred
     async def _locate_messages(self, mailbox: MailboxRow, uids: Sequence[int]) -> LocatedMessages:
@@ -296,7 +312,7 @@ class MessageReader:
         return located
 
     @returns_deferred
-    async def _read_located_bodies(self, located: LocatedMessages, part: slice) -> list[bytes | Exception]:
+    async def _read_located_bodies(self, located: LocatedMessages, part: slice) -> list[BodyOrExcerpt]:
         """Return the bodies of a part of the messages, or the reasons why they cannot be read."""
         bodies: list[bytes | Exception | None] = list(self._bodies.find_each_in_memory(located.hashes[part]))
         missing = {at: located.get_body_ref(part.start + at) for at, body in enumerate(bodies) if body is None}
@@ -305,7 +321,7 @@ class MessageReader:
             unavailable = BodyUnavailable(_UNREADABLE_TEXT)
             for at, ref in missing.items():
                 bodies[at] = read.get(ref.id, unavailable)
-        return cast("list[bytes | Exception]", bodies)
+        return cast("list[BodyOrExcerpt]", bodies)
 
     async def read_columns(
         self, mailbox: MailboxId, uids: Sequence[int], want: FetchWant, *, page: int | None = None
@@ -342,16 +358,26 @@ class MessageReader:
 
     async def _add_bodies(self, rows: list[FetchRow]) -> AsyncIterator[list[ReadMessage]]:
         portions = split_rows(rows, self._body_page_max)
-        async for portion, bodies in read_overlapping(portions, lambda portion: start(self._read_bodies(portion))):
-            yield [ReadMessage(row, bodies.get(row.uid)) for row in portion]
+        async for _, page in read_overlapping(
+            portions, lambda portion: start(self._read_bodies(portion)), _measure_rows
+        ):
+            yield page
 
-    async def _read_bodies(self, rows: Sequence[FetchRow]) -> dict[int, bytes | Exception]:
+    async def _read_bodies(self, rows: Sequence[FetchRow]) -> list[ReadMessage]:
         refs: list[BodyRef] = [row.ref for row in rows if row.ref is not None]
         if not refs:
-            return {}
+            return list(map(ReadMessage, rows))
         bodies = await self._bodies.read_bodies(refs)
         unavailable = BodyUnavailable(_UNREADABLE_TEXT)
-        return {row.uid: bodies.get(row.ref.id, unavailable) for row in rows if row.ref is not None}
+        return [ReadMessage(row, None if row.ref is None else bodies.get(row.ref.id, unavailable)) for row in rows]
+
+
+def _measure_rows(rows: Sequence[FetchRow]) -> int:
+    return sum([row.ref.size for row in rows if row.ref is not None])
+
+
+def _measure_part(sizes: Sequence[int], part: slice) -> int:
+    return sum(sizes[part])
 
 
 def _want_located(located: LocatedMessages, at: int, choose_spans: MessageSpanChooser) -> WantedBody:

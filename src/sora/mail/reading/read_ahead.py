@@ -8,6 +8,7 @@ import attrs
 from twisted.internet.defer import Deferred
 
 from sora.core import limits
+from sora.storage.transfers.budget import get_claim
 
 C = TypeVar("C")
 R = TypeVar("R")
@@ -53,15 +54,31 @@ class SequentialReading:
         return uids[max(0, self._first - count) : self._first][::-1] if self._direction else ()
 
 
-async def read_overlapping(chunks: Sequence[C], read: "Callable[[C], Deferred[R]]") -> AsyncIterator[tuple[C, R]]:
-    """Yield each chunk with its result. The next one is read meanwhile, so at most two results are in memory."""
+async def read_overlapping(
+    chunks: Sequence[C], read: "Callable[[C], Deferred[R]]", measure: Callable[[C], int] | None = None
+) -> AsyncIterator[tuple[C, R]]:
+    """Yield each chunk with its result. The next one is read meanwhile, so at most two results are in memory.
+
+    With `measure`, which returns the octets of a result, reading keeps to the memory budget of a client.
+    """
+    claim = None if measure is None else get_claim()
+    sizes = [] if measure is None else list(map(measure, chunks))
     next_read: Deferred[R] | None = None
     try:
         for number, chunk in enumerate(chunks):
+            is_ahead = next_read is not None
+            if claim is not None and not is_ahead:
+                await claim.reserve(sizes[number])
             this_read = next_read if next_read is not None else read(chunk)
+            next_read = None
             # It starts before the wait, so that the slowest request of a chunk leaves no connections idle.
-            next_read = read(chunks[number + 1]) if number + 1 < len(chunks) else None
-            yield chunk, await this_read
+            if number + 1 < len(chunks) and (claim is None or claim.take_ahead(sizes[number + 1])):
+                next_read = read(chunks[number + 1])
+            result = await this_read
+            if claim is not None and is_ahead:
+                await claim.reserve(sizes[number])
+                claim.release_ahead(sizes[number])
+            yield chunk, result
     finally:
         if next_read is not None:
             next_read.addErrback(lambda _: None)

@@ -5,6 +5,7 @@ from typing import Final
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from sora.core.bounded_cache import BoundedCache
+from sora.storage.transfers.budget import is_memory_short
 
 WHOLE_BODY: Final = -1
 ENCODED_OUTLINE: Final = -2
@@ -14,7 +15,10 @@ QUIET_TIME: Final = 30.0
 
 
 class RecentOctets:
-    """Keeps verified octets by the hash of their body and a slot, up to `octets_max`."""
+    """Keeps verified octets by the hash of their body and a slot, up to `octets_max`.
+
+    While the memory for messages is short, it keeps only the latest whole body.
+    """
 
     def __init__(self, clock: IReactorTime, octets_max: int) -> None:
         self.octets_max = octets_max
@@ -35,6 +39,8 @@ class RecentOctets:
 
     def put(self, hash: bytes, slot: int, data: bytes) -> None:
         """Keep octets in place of the least recently used ones, unless they exceed the whole memory."""
+        if slot == WHOLE_BODY and is_memory_short():
+            self._cache.drop_where(lambda key: key[1] == WHOLE_BODY)
         if len(data) <= self.octets_max:
             self._cache.put((hash, slot), data)
             self._postpone_purge()

@@ -33,6 +33,7 @@ from sora.observe.storage_metrics import INBOX_LOCK_SECONDS
 from sora.storage.interfaces.mail_store import BodyReader, InboxLocks, MessageStore
 from sora.storage.interfaces.model import Actor, BodyRef, FetchRow, FetchWant, FlagChange, LocatedMessages
 from sora.storage.interfaces.search_columns import NumberColumn, NumberValues
+from sora.storage.transfers.budget import reserve_memory
 
 KEPT_MESSAGES: Final = 1_000_000
 """Messages whose sizes a process caches, with 12 octets each."""
@@ -276,6 +277,7 @@ class Maildrops:
         if self._excerpts is None or ref.size < self._excerpts.min_size:
             return None
         (reading,) = await self._excerpts.plan_readings([WantedBody(ref, partial(_list_top_spans, lines))])
+        await reserve_memory(reading.size)
         (body,) = await self._excerpts.read_large_bodies([reading])
         data, layout = add_trace(b"", body)
         top = cut_first_lines(data, len(read_message_header(data, layout)), lines)
@@ -299,6 +301,7 @@ class Maildrops:
         """Return a body. If it is not in memory, the next ones are probably not either, and are read ahead."""
         if ref is None:
             raise BodyUnavailable("the message cannot be read now")
+        await reserve_memory(ref.size)
         is_in_memory = self._bodies.has_in_memory(ref.hash)
         reading = self._bodies.read_bodies([ref])
         if not is_in_memory:

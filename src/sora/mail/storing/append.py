@@ -27,6 +27,7 @@ from sora.storage.interfaces.mail_store import BodyReader, MailboxStore, Message
 from sora.storage.interfaces.model import Actor, BodyRef, FetchWant, InsertedMessage, MailboxByName, NewBody, NewMessage
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.packs import find_object_name
+from sora.storage.transfers.budget import is_memory_short
 
 STAGED_TOGETHER_MAX: Final = 8_388_608
 """Octets of bodies that one APPEND of several messages stages.
@@ -103,7 +104,7 @@ class Appender:
         max_inline_size: int = limits.PARSED_INLINE_MAX,
         describe: Callable[[bytes], DescribedBody] = describe_body,
     ) -> None:
-        """The caches of a `reader` are offered each stored body. `on_stored` then gets it too."""
+        """The caches of a `reader` are offered each stored body. `on_stored` too, unless memory is short."""
         self.message_max = message_max
         self.max_inline_size = max_inline_size
         """Octets up to which a message is described at once; larger ones are described in the background."""
@@ -177,7 +178,8 @@ class Appender:
             }
             for ref in stored_refs.values():
                 self._reader.offer_to_caches(ref, raw)
-                self._on_stored(ref, raw)
+                if not is_memory_short():
+                    self._on_stored(ref, raw)
         if body.data is None and outcome and not any(_may_refer(body.object_key, inserted) for inserted in outcome):
             await self._delete_objects([body.object_key])
 

@@ -59,6 +59,14 @@ class LiteralOffered:
     size: int
 
 
+@attrs.define
+class LiteralPiece:
+    """The next octets of a large message. Its literal is empty in the command, at this `position` of the parts."""
+
+    position: int
+    data: bytes
+
+
 class ImapRefusalReason(Enum):
     """Why a command was refused."""
 
@@ -98,7 +106,15 @@ class ImapStreamLost:
     reason: str
 
 
-Event = ImapCommandLine | ImapRawLine | LiteralOffered | ImapCommandRefused | ImapLineMalformed | ImapStreamLost
+Event = (
+    ImapCommandLine
+    | ImapRawLine
+    | LiteralOffered
+    | LiteralPiece
+    | ImapCommandRefused
+    | ImapLineMalformed
+    | ImapStreamLost
+)
 
 _TAG: Final = rb"[^\x00-\x20\x7f-\xff(){%%*\"\\+]{1,%d}" % TAG_MAX
 _NAME: Final = rb"(?:[Uu][Ii][Dd] )?[A-Za-z][A-Za-z0-9-]*"
@@ -155,6 +171,7 @@ class ImapFramer:
         "_offered",
         "_partial",
         "_parts",
+        "_piece_size",
         "_position",
         "_raw",
         "_refusal",
@@ -176,11 +193,14 @@ class ImapFramer:
         drain_max: int = limits.IMAP_DRAIN_MAX,
         held_max: int = limits.UNAUTHENTICATED_HELD_MAX,
         any_size_unasked: bool = True,
+        piece_size: int = _HUGE,
     ) -> None:
         """`any_size_unasked` means LITERAL+ instead of LITERAL- (RFC 7888 5).
 
-        `append_max` limits one message, `together_max` all messages of one APPEND (RFC 3502).
+        `append_max` limits one message, `together_max` all messages of one APPEND (RFC 3502). Messages beyond the first
+        `piece_size` octets of a command come as `LiteralPiece` events of that size.
         """
+        self._piece_size = piece_size
         self.any_size_unasked = any_size_unasked
         self._append_max = append_max
         self._together_max = max(append_max, together_max)
@@ -297,7 +317,10 @@ class ImapFramer:
         end = len(data)
         while position < end:
             if self._need:
-                position = self._read_literal(data, position)
+                if self._messages > self._piece_size and self._refusal is None:
+                    position = self._read_piece(data, position, events)
+                else:
+                    position = self._read_literal(data, position)
                 continue
             if not (self._started or self._raw or self._partial or self._refusal):
                 match = _SIMPLE_COMMAND.match(data, position)
@@ -338,6 +361,18 @@ class ImapFramer:
                 if not self._need:
                     self._parts.append(bytes(self._literal))
                     self._literal = bytearray()
+        return stop
+
+    def _read_piece(self, data: bytes, position: int, events: list[Event]) -> int:
+        """Collect octets of the next `LiteralPiece`; return the position after them."""
+        stop = min(position + min(self._need, self._piece_size - len(self._literal)), len(data))
+        self._need -= stop - position
+        self._literal += data[position:stop]
+        if not self._need or len(self._literal) == self._piece_size:
+            events.append(LiteralPiece(len(self._parts), bytes(self._literal)))
+            self._literal = bytearray()
+        if not self._need:
+            self._parts.append(b"")
         return stop
 
     def _start_literal(self, size: int) -> None:

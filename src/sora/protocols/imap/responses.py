@@ -315,6 +315,12 @@ def fetch(number: int, pieces: Iterable[bytes], *, word: bytes = FETCH) -> bytes
     return b"* %d %b (%b)\r\n" % (number, word, b" ".join(pieces))
 
 
+def list_fetch_pieces(number: int, pieces: Iterable[bytes], *, word: bytes = FETCH) -> list[bytes]:
+    """Return the answer of `fetch` in pieces, so that large items are not copied."""
+    separated = [text for piece in pieces for text in (b" ", piece)]
+    return [b"* %d %b (" % (number, word), *separated[1:], b")\r\n"]
+
+
 def fetch_lines(
     shape: Sequence[bytes], columns: Sequence[Sequence[bytes] | Sequence[int]], *, word: bytes = FETCH
 ) -> bytes:

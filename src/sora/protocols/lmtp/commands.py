@@ -238,7 +238,6 @@ CODES: Final[dict[type[errors.SoraError], tuple[int, str]]] = {
 
 FAULT_REPLIES: Final[dict[ContentFault, tuple[int, str, str]]] = {
     ContentFault.TOO_LARGE: (552, "5.3.4", "message too large"),
-    ContentFault.NO_ROOM: (452, "4.3.1", "too many messages at once, try again later"),
 }
 
 CLOSE_CODES: Final = {

@@ -28,6 +28,7 @@ from sora.protocols.lmtp.commands import (
 from sora.protocols.lmtp.framer import (
     BdatChunk,
     ContentFault,
+    ContentPiece,
     Event,
     LmtpBadLine,
     LmtpContent,
@@ -173,11 +174,17 @@ class LmtpCore(Generic[T]):
         chunks, self._chunks = bytes(self._chunks), bytearray()
         return chunks
 
-    def drop_content(self) -> None:
-        """Drop the message that is being received, and answer it with 452."""
-        self._framer.drop_content()
-        if self._data_state is _DataState.CHUNKS:
-            self._record_fault(ContentFault.NO_ROOM)
+    def drain_piece(self) -> ContentPiece:
+        """Return what has arrived of an incomplete DATA or BDAT as an event, which follows those of `feed`.
+
+        After `handle_event`, the caller must take it with `drain_chunks`. `DeliverMessage` has only the rest.
+        """
+        return ContentPiece(self._framer.drain_content() or self._framer.drain_chunk())
+
+    @property
+    def expects_chunks(self) -> bool:
+        """Whether further BDAT commands can complete the chunks that were received."""
+        return self._data_state is _DataState.CHUNKS and self._fault is None
 
     # ------------------------------------------------------------ conversation
 
@@ -199,6 +206,9 @@ class LmtpCore(Generic[T]):
             return self._handle_bdat(event)
         if isinstance(event, LmtpContent):
             return self._handle_content(event)
+        if isinstance(event, ContentPiece):
+            self._chunks += event.data
+            return SendReply(b"")
         if isinstance(event, LmtpStreamLost):
             return SendReply(
                 reply(501, "5.5.4", "BDAT needs a length; closing, since the next command cannot be found"), True

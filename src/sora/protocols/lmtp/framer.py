@@ -23,7 +23,6 @@ class ContentFault(Enum):
     """Why a message was not kept."""
 
     TOO_LARGE = auto()
-    NO_ROOM = auto()
 
 
 @attrs.define
@@ -59,11 +58,18 @@ class BdatChunk:
 
 
 @attrs.define
+class ContentPiece:
+    """Octets of an incomplete DATA or BDAT that were drained from the framer."""
+
+    data: bytes
+
+
+@attrs.define
 class LmtpStreamLost:
     """A BDAT without a valid length: the next command cannot be found, so nothing more is parsed."""
 
 
-Event = LmtpLine | LmtpBadLine | LmtpContent | BdatChunk | LmtpStreamLost
+Event = LmtpLine | LmtpBadLine | LmtpContent | BdatChunk | ContentPiece | LmtpStreamLost
 
 
 class _LmtpFramerState(Enum):
@@ -87,7 +93,7 @@ class _Unstuffer:
     the DATA line precedes the first line.
     """
 
-    __slots__ = ("_dropped", "_first", "_limit", "_size", "_tail", "kept")
+    __slots__ = ("_first", "_limit", "_size", "_tail", "kept")
 
     def __init__(self, limit: int) -> None:
         self.kept = bytearray()
@@ -95,7 +101,6 @@ class _Unstuffer:
         self._size = 0
         self._tail = b"\r\n"
         self._first = True
-        self._dropped = False
 
     def feed(self, data: bytes) -> bytes | None:
         """Process octets; return those after the end, or None before the end."""
@@ -119,8 +124,8 @@ class _Unstuffer:
             piece = piece[2:]
         self._size += len(piece)
         if self._size > self._limit:
-            self.drop_content()
-        elif not self._dropped:
+            self.kept.clear()
+        else:
             self.kept += piece
 
     def take_kept(self) -> bytes:
@@ -129,17 +134,10 @@ class _Unstuffer:
         self.kept.clear()
         return octets
 
-    def drop_content(self) -> None:
-        """Drop the content, including further octets."""
-        self._dropped = True
-        self.kept = bytearray()
-
     def finish(self) -> LmtpContent:
         """Return the collected content."""
         if self._size > self._limit:
             return LmtpContent(b"", ContentFault.TOO_LARGE)
-        if self._dropped:
-            return LmtpContent(b"", ContentFault.NO_ROOM)
         return LmtpContent(bytes(self.kept))
 
 
@@ -152,7 +150,6 @@ class LmtpFramer:
         self._state = _LmtpFramerState.LINE
         self._buffer = b""
         self._skipping = False
-        self._drops_next = False
         self._content = _Unstuffer(message_max)
         self._chunk = bytearray()
         self._chunk_octets = 0
@@ -209,28 +206,20 @@ class LmtpFramer:
     def expect_content(self) -> None:
         """Parse the octets after the DATA line as its content."""
         self._state = _LmtpFramerState.CONTENT
-        if self._drops_next:
-            self._drops_next = False
-            self._content.drop_content()
 
     def refuse_content(self) -> None:
         """Parse the octets after a refused DATA line as commands."""
         self._state = _LmtpFramerState.LINE
-        self._drops_next = False
 
     def drain_content(self) -> bytes:
         """Return the received content of DATA; the event will contain only the rest."""
         return self._content.take_kept()
 
-    def drop_content(self) -> None:
-        """Drop the present or next content, which gets the fault `NO_ROOM`."""
-        if self._state is _LmtpFramerState.WAIT:
-            self._drops_next = True
-        elif self._state is _LmtpFramerState.CONTENT:
-            self._content.drop_content()
-        elif self._state is _LmtpFramerState.CHUNK and self._chunk_fault is None:
-            self._chunk = bytearray()
-            self._chunk_fault = ContentFault.NO_ROOM
+    def drain_chunk(self) -> bytes:
+        """Return the received octets of an incomplete BDAT chunk; the event will contain only the rest."""
+        octets = bytes(self._chunk)
+        self._chunk.clear()
+        return octets
 
     # ------------------------------------------------------------ inside
 

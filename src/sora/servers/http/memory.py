@@ -1,7 +1,6 @@
-"""The memory for large requests and answers, which all HTTP connections of a server share."""
+"""The memory for JSON that cannot wait in the spool: unfinished JMAP answers, and the messages of WebSockets."""
 
-from collections import Counter, deque
-from collections.abc import AsyncGenerator
+from collections import Counter
 from typing import Final
 
 import attrs
@@ -14,8 +13,6 @@ UNCOUNTED_MAX: Final = UNAUTHENTICATED_HELD_MAX
 """Octets of a request or an answer that are not counted, so that small ones always have room."""
 SENDING_OCTETS_MAX: Final = 268_435_456
 """Octets, enough for five messages of the largest size."""
-PIECE_SIZE: Final = 65_536
-"""Octets that are written at once."""
 
 
 class HttpMemoryCounter:
@@ -45,17 +42,10 @@ class HttpMemoryCounter:
 
 @attrs.define
 class SendingMemory:
-    """Counts the octets that are being sent to each account, over all connections of a process."""
+    """Counts the JSON that is being made or queued for each account, over all connections of a process."""
 
     octets_max: int = SENDING_OCTETS_MAX
     memory: HttpMemoryCounter = attrs.field(factory=HttpMemoryCounter)
-
-    def require(self, account: AccountId, octets: int) -> None:
-        """Raise `Busy` without memory for `octets` more. Small messages and a single large one always fit."""
-        if octets <= UNCOUNTED_MAX or not self.memory.octets:
-            return
-        if not self.memory.has_room(str(account), octets, octets_max=self.octets_max):
-            raise Busy("too much is being read at once, try again")
 
     def hold(self, account: AccountId, before: int, octets: int) -> None:
         """Count `octets` for something that was counted with `before`. Raises `Busy` if it grows without room."""
@@ -64,22 +54,3 @@ class SendingMemory:
         if more > 0 and has_others and not self.memory.has_room(str(account), more, octets_max=self.octets_max):
             raise Busy("too much is being read at once, try again")
         self.memory.add(str(account), more)
-
-    async def send_pieces(self, account: AccountId, pieces: deque[bytes]) -> AsyncGenerator[bytes, None]:
-        """Yield pieces and take them out of the queue; count each until it was sent."""
-        self.memory.add(str(account), sum(map(len, pieces)))
-        try:
-            while pieces:
-                yield pieces[0]
-                self.memory.add(str(account), -len(pieces.popleft()))
-        finally:
-            self.memory.add(str(account), -sum(map(len, pieces)))
-
-    async def split(self, account: AccountId, data: bytes) -> AsyncGenerator[bytes, None]:
-        """Yield data in pieces, and count it until all of it was sent."""
-        self.memory.add(str(account), len(data))
-        try:
-            for at in range(0, len(data), PIECE_SIZE):
-                yield data[at : at + PIECE_SIZE]
-        finally:
-            self.memory.add(str(account), -len(data))

@@ -14,6 +14,7 @@ from twisted.web import http
 
 from sora import aio
 from sora.aio import Reactor
+from sora.core.errors import StorageFull
 from sora.core.limits import UPLOAD_PER_MINUTE_MIN
 from sora.net.listeners import find_peer_ip
 from sora.servers.http.connection_limits import CountedHttpChannel, HangUpProtocol, HttpConnectionLimits
@@ -22,13 +23,15 @@ from sora.servers.http.memory import UNCOUNTED_MAX, HttpMemoryCounter
 from sora.servers.http.operation_runner import NO_ROOM_ANSWER
 from sora.servers.http.streams import BodyFlow, PeerTooSlow, UpgradedInput
 from sora.storage.requester import Requester, RequestUrgency, get_requester, set_client_requester, start_for
+from sora.storage.transfers.budget import MemoryClaim, MessageMemory
+from sora.storage.transfers.incoming import ARRIVING_PIECE_MIN, IncomingMessage
 
 IDLE_TIMEOUT: Final = 60.0
 """Seconds of silence until a connection is closed."""
 RECEIVE_TIMEOUT: Final = 300.0
 """Seconds within which a request must be received."""
 BODIES_MAX: Final = 3
-"""Large bodies in memory at once if all have the maximum size; one sender may have two of them."""
+"""Large WebSocket messages in memory at once if all have the maximum size; one sender may have two of them."""
 CONNECTIONS_MAX: Final = 200
 """Connections at once: each administration program needs a few."""
 
@@ -56,7 +59,7 @@ class HttpServerLimits:
     receive_timeout: float = RECEIVE_TIMEOUT
     """Seconds within which a request must be received."""
     bodies_max: int = BODIES_MAX
-    """Large bodies in memory at once if all have the maximum size."""
+    """Large WebSocket messages in memory at once if all have the maximum size."""
     min_upload_per_minute: int = UPLOAD_PER_MINUTE_MIN
     """Octets of a large body that must arrive in each minute; 0: no minimum."""
 
@@ -75,16 +78,17 @@ class _ApiRequest(http.Request):
     def __init__(self, channel: Any, *_: object) -> None:
         super().__init__(channel)
         self._factory: ApiFactory = channel.factory
-        self._chunks: list[bytes] = []
+        self._last_octets = bytearray()
+        """The octets of the body that are not in `_incoming`."""
+        self._incoming: IncomingMessage | None = None
+        """A large body of an authenticated sender."""
         self._size = 0
         """Received octets of the body, kept or not."""
         self._keeps_body = True
-        """Whether the body is kept: it fits the limit and the memory."""
-        self._lacked_memory = False
-        """Whether the body was dropped because other bodies use the memory."""
+        """Whether the body is kept: it fits the limit."""
         self._complete = False
         self._sender: str | None = None
-        """The sender whose memory counts the body; None until it is known."""
+        """The sender whose memory counts the messages of a WebSocket."""
         self._counted_octets = 0
         """Octets that are counted for the sender."""
         self._stream_sending: Deferred[None] | None = None
@@ -108,9 +112,9 @@ class _ApiRequest(http.Request):
             self._drop_body()
         if not self._keeps_body:
             return
-        self._chunks.append(data)
-        if self._sender is not None:
-            self._count_memory()
+        self._last_octets += data
+        if self._incoming is not None:
+            self._pass_on_octets(self._incoming)
         elif before <= UNCOUNTED_MAX < self._size:
             self._identify_sender()
 
@@ -127,8 +131,8 @@ class _ApiRequest(http.Request):
             if self._complete or self._disconnected or not self._keeps_body:
                 return
             if isinstance(sender, str):
-                self._sender = sender
-                self._count_memory()
+                self._incoming = IncomingMessage(self._factory.message_memory, sender)
+                self._pass_on_octets(self._incoming)
             else:
                 # The answer to the request reports the invalid key or token.
                 self._drop_body()
@@ -137,20 +141,30 @@ class _ApiRequest(http.Request):
             identified
         )
 
-    def _count_memory(self) -> None:
-        """Count the received octets for the sender, or drop the body if there is no memory for it."""
-        octets = self._size - UNCOUNTED_MAX - self._counted_octets
-        if self._factory.reserve_memory(self._sender or "", octets):
-            self._counted_octets += octets
-        else:
-            self._lacked_memory = True
-            self._drop_body()
+    def _pass_on_octets(self, incoming: IncomingMessage) -> None:
+        if len(self._last_octets) >= ARRIVING_PIECE_MIN and incoming.add_piece(self._take_last_octets()):
+            aio.start(self._spool_body(incoming))
+
+    def _take_last_octets(self) -> bytes:
+        octets = bytes(self._last_octets)
+        self._last_octets.clear()
+        return octets
+
+    async def _spool_body(self, incoming: IncomingMessage) -> None:
+        """Move the body to the spool, and read no more of it meanwhile."""
+        channel: Any = self.channel
+        connection = channel.transport
+        connection.pauseProducing()
+        await incoming.spool_pieces()
+        if not self._disconnected:
+            connection.resumeProducing()
 
     def _drop_body(self) -> None:
         """Drop the body; its further octets are only counted."""
         self._keeps_body = False
-        self._chunks.clear()
-        self._return_memory()
+        self._last_octets.clear()
+        if self._incoming is not None:
+            self._incoming.close()
 
     def _watch_pace(self, size: int) -> None:
         """Close the connection if less than the minimum of the body arrives within a minute."""
@@ -172,8 +186,13 @@ class _ApiRequest(http.Request):
         self._stop_pace_timer()
         self._complete = True
         self.method, self.uri, self.clientproto = command, path, version
-        self._factory.answer_request(self, b"".join(self._chunks), self._size, full=self._lacked_memory)
-        self._chunks.clear()
+        last_octets = self._take_last_octets()
+        body: bytes | IncomingMessage = last_octets
+        if self._incoming is not None and self._keeps_body:
+            self._incoming.add_piece(last_octets)
+            body = self._incoming
+            self._incoming = None
+        self._factory.answer_request(self, body, self._size)
 
     def connectionLost(self, reason: Failure) -> None:
         self.release()
@@ -195,6 +214,7 @@ class _ApiRequest(http.Request):
         if self._receive_timer.active():
             self._receive_timer.cancel()
         self._stop_pace_timer()
+        self._drop_body()
         self._return_memory()
 
     def _stop_pace_timer(self) -> None:
@@ -322,14 +342,16 @@ class ApiFactory(http.HTTPFactory):
         reactor: Reactor,
         connection_limits: HttpConnectionLimits,
         bounds: HttpServerLimits = HttpServerLimits(),
+        message_memory: MessageMemory | None = None,
     ) -> None:
         super().__init__(timeout=bounds.idle_timeout, reactor=reactor)
+        self.message_memory = message_memory or MessageMemory()
         self.bounds = bounds
         self.reactor: Reactor = reactor
         self.request_handler = request_handler
         self.connection_limits = connection_limits
         self.memory = HttpMemoryCounter()
-        """The memory for large bodies."""
+        """The memory for large WebSocket messages."""
         self.connections: set[Any] = set()
         self._requests_in_work: set[_ApiRequest] = set()
         self._endless_answers: set[_ApiRequest] = set()
@@ -348,7 +370,7 @@ class ApiFactory(http.HTTPFactory):
         self.connection_limits = connection_limits
 
     def reserve_memory(self, sender: str, octets: int) -> bool:
-        """Count octets of a large body if there is memory for them, and tell whether there was."""
+        """Count octets of a large WebSocket message if there is memory for them, and tell whether there was."""
         has_room = self.memory.has_room(
             sender, octets, octets_max=self.bounds.bodies_max * self.request_handler.body_max
         )
@@ -386,20 +408,31 @@ class ApiFactory(http.HTTPFactory):
             secure=bool(channel.isSecure()),
         )
 
-    def answer_request(self, request: _ApiRequest, body: bytes, size: int, *, full: bool) -> None:
-        """Run the handler for a request and send its answer; `full`: there was no memory for the body."""
-        request_data = self.make_request_data(request, body, size)
+    def answer_request(self, request: _ApiRequest, body: bytes | IncomingMessage, size: int) -> None:
+        """Run the handler for a request and send its answer."""
+        request_data = self.make_request_data(request, body if isinstance(body, bytes) else b"", size)
         request.presence = request_data.client
         self._requests_in_work.add(request)
-        answer = succeed(NO_ROOM_ANSWER) if full else aio.start(self._run_handler(request, request_data))
-        answer.addCallback(self._send_answer, request).addErrback(self._finish_broken_request, request)
+        answering = aio.start(self._answer_with_claim(request, request_data, None if isinstance(body, bytes) else body))
+        answering.addErrback(self._finish_broken_request, request)
 
-    async def _run_handler(self, request: _ApiRequest, request_data: HttpRequestData) -> HttpAnswer:
+    async def _answer_with_claim(
+        self, request: _ApiRequest, request_data: HttpRequestData, large_body: IncomingMessage | None
+    ) -> None:
         set_client_requester()
-        answer = await self.request_handler.answer(request_data)
-        # The handler has added the account, if the request is signed in.
-        request.requester = get_requester()
-        return answer
+        with MemoryClaim(self.message_memory):
+            answer = await self._run_handler(request_data, large_body)
+            # The handler has added the account, if the request is signed in.
+            request.requester = get_requester()
+            self._send_answer(answer, request).addErrback(self._finish_broken_request, request)
+
+    async def _run_handler(self, request_data: HttpRequestData, large_body: IncomingMessage | None) -> HttpAnswer:
+        if large_body is not None:
+            try:
+                request_data = attrs.evolve(request_data, body=await large_body.read_all())
+            except StorageFull:
+                return NO_ROOM_ANSWER
+        return await self.request_handler.answer(request_data)
 
     def _send_answer(self, answer: HttpAnswer, request: _ApiRequest) -> "Deferred[None]":
         sent = request.send_answer(answer, last=self._drained is not None)

@@ -22,6 +22,7 @@ from sora.servers.imap.quota import warn_about_quota
 from sora.servers.imap.select import make_expunged_code
 from sora.servers.imap.session import ImapSession
 from sora.storage.interfaces.model import InsertedMessage, MailboxByName
+from sora.storage.transfers.budget import MemoryClaim
 
 _APPENDED: Final = MESSAGES.labels("imap", "appended", SUCCESS)
 
@@ -29,7 +30,8 @@ _APPENDED: Final = MESSAGES.labels("imap", "appended", SUCCESS)
 async def handle_append(session: ImapSession, command: append_parse.AppendCommand) -> CommandDone:
     """Store all messages or none; OK means that they are committed."""
     try:
-        inserted = await _append_messages(session, command)
+        with _claim_memory(session):
+            inserted = await _append_messages(session, command)
     except (SoraError, CommandRefused) as error:
         await _report_missing_mailbox(session, command.mailbox, error)
         raise
@@ -46,6 +48,11 @@ async def handle_append(session: ImapSession, command: append_parse.AppendComman
     return CommandDone(
         "APPEND completed", responses.appenduid_code(inserted[0].uid_validity, [message.uid for message in inserted])
     )
+
+
+def _claim_memory(session: ImapSession) -> MemoryClaim | nullcontext[None]:
+    """Return a claim for the messages that CATENATE reads, unless the command has one for its literals."""
+    return MemoryClaim(session.services.memory) if session.large_literals is None else nullcontext()
 
 
 async def _append_messages(session: ImapSession, command: append_parse.AppendCommand) -> list[InsertedMessage]:
@@ -182,7 +189,8 @@ async def handle_replace(session: ImapSession, command: append_parse.ReplaceComm
         uid = selected.view.uid_at(number)
     with selected.mailbox.hold_for_write():
         try:
-            inserted = await _store_replacement(session, command, uid)
+            with _claim_memory(session):
+                inserted = await _store_replacement(session, command, uid)
         except CommitUnknown:
             await session.services.changer.refresh_after_change(selected.mailbox)
             raise

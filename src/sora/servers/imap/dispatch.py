@@ -30,8 +30,11 @@ from sora.servers.imap.announcements import (
     make_expungeissued_code,
 )
 from sora.servers.imap.command_row import CommandDone, CommandRefused, CommandRow
+from sora.servers.imap.large_literals import LargeLiterals
 from sora.servers.imap.session import CommandDispatch, ImapInput, ImapSession, SessionWake
 from sora.servers.imap.table import COMMANDS
+from sora.storage.transfers.budget import MemoryClaim
+from sora.storage.transfers.incoming import IncomingMessage
 
 _QUICK_COMMAND_MAX: Final = 100
 """Octets of a command up to which a quick handler is tried."""
@@ -77,7 +80,13 @@ async def _handle_other_input(session: ImapSession, event: ImapInput) -> None:
         case framer.LiteralOffered():
             session.send(responses.continuation())
             session.queue_events(session.framer.accept_literal())
+        case framer.LiteralPiece():
+            if session.large_literals is None:
+                sender = str(session.signed_in_user.account)
+                session.large_literals = LargeLiterals(IncomingMessage(session.services.memory, sender))
+            await session.large_literals.add_piece(event)
         case framer.ImapCommandRefused():
+            session.drop_large_literals()
             session.send(codes.format_refusal(event, stores_messages=_stores_messages(session, event.name)))
             session.count_error()
             if event.reason is framer.ImapRefusalReason.MESSAGES:
@@ -97,8 +106,11 @@ async def _handle_command(session: ImapSession, event: framer.ImapCommandLine) -
     tag = session.tag = event.tag
     started_at = perf_counter()
     failure: CommandFailure | None = None
+    literals = session.large_literals
     try:
-        done = await _start_command(session, event)
+        done = await (
+            _start_command(session, event) if literals is None else _run_with_literals(session, event, literals)
+        )
     except ImapSyntaxError as error:
         failure = BAD_SYNTAX
         session.send(responses.bad(tag, str(error)))
@@ -215,6 +227,17 @@ def _start_command(session: ImapSession, event: framer.ImapCommandLine) -> Await
     if session.notify is not None or (session.selected is not None and session.selected.is_foreign):
         return _run_with_checks(session, row, command)
     return row.handler(session, command)
+
+
+async def _run_with_literals(
+    session: ImapSession, event: framer.ImapCommandLine, literals: LargeLiterals
+) -> CommandDone | None:
+    """Run a command with large messages when there is memory for them."""
+    try:
+        with MemoryClaim(session.services.memory):
+            return await _start_command(session, await literals.complete_command(event))
+    finally:
+        session.drop_large_literals()
 
 
 async def _run_after_refresh(session: ImapSession, row: CommandRow, command: Any) -> CommandDone | None:

@@ -27,6 +27,7 @@ from sora.servers.imap.fetch_sections import SkippedMessages, send_sections
 from sora.servers.imap.fetch_whole_messages import format_cached_message, send_whole_messages
 from sora.servers.imap.select import send_vanished
 from sora.servers.imap.session import ImapSession
+from sora.storage.transfers.budget import MemoryClaim
 
 _QUICK_MESSAGES_MAX: Final = 100
 """Messages up to which the quick handler answers, without waiting for the client."""
@@ -50,9 +51,11 @@ async def handle_fetch(session: ImapSession, command: FetchCommand) -> CommandDo
             case FetchRoute.COLUMNS:
                 await send_columns(session, plan, targets, skipped)
             case FetchRoute.WHOLE_MESSAGES:
-                await send_whole_messages(session, plan, targets, skipped)
+                with MemoryClaim(session.services.memory):
+                    await send_whole_messages(session, plan, targets, skipped)
             case FetchRoute.SECTIONS:
-                await send_sections(session, plan, targets, skipped)
+                with MemoryClaim(session.services.memory):
+                    await send_sections(session, plan, targets, skipped)
     finally:
         _FETCHED.inc(len(targets) - skipped.unreadable_count)
     if skipped.encoding_error:

@@ -6,9 +6,10 @@ from typing import Final
 
 import attrs
 
+from sora.core import limits
 from sora.core.errors import SoraError
 from sora.core.mailbox.targets import MessageTargets
-from sora.mail.reading.message_reader import ReadMessage
+from sora.mail.reading.message_reader import ReadMessage, WholeMessages
 from sora.mime import section as sections
 from sora.protocols.imap import responses
 from sora.protocols.imap.fetch_parse import (
@@ -26,9 +27,15 @@ from sora.servers.imap.fetch_plan import FetchPlan
 from sora.servers.imap.fetch_reading import mark_seen, predict_next_uids, read_bodies_in_pages
 from sora.servers.imap.session import ImapSession
 from sora.storage.interfaces.model import FetchWant
+from sora.storage.transfers.budget import SMALL_MESSAGE_MAX
+from sora.storage.transfers.outgoing import stream_answer
 
 SCANNED_OCTETS_MAX: Final = 1_048_576
 """Octets that are processed for sections before other sessions can run."""
+_MESSAGE_COST: Final = 65_536
+"""Scanned octets that cost as much as parsing a small message."""
+_ANSWERS_MAX: Final = 2 * limits.IMAP_BODY_PAGE_MAX
+"""Octets of answers that are sent before their page ends. Only a command that repeats its sections has more."""
 
 
 @attrs.define
@@ -45,7 +52,7 @@ async def send_sections(
     session: ImapSession, plan: FetchPlan, targets: MessageTargets, skipped: SkippedMessages
 ) -> None:
     """Read the messages in pages, set \\Seen if the items do that, and send the items of each message."""
-    pages: AsyncIterator[Iterable[ReadMessage]]
+    pages: AsyncIterator[WholeMessages | list[ReadMessage]]
     choose_spans = partial(list_item_spans, plan.stored_items) if plan.needs_only_parts else None
     if plan.needs_only_bodies:
         # As for `FLAGS BODY[1]`. This reader caches where they are.
@@ -64,12 +71,34 @@ async def send_sections(
 
 
 async def send_each_message(
-    session: ImapSession, plan: FetchPlan, page: Iterable[ReadMessage], skipped: SkippedMessages
+    session: ImapSession, plan: FetchPlan, page: WholeMessages | list[ReadMessage], skipped: SkippedMessages
 ) -> None:
-    """Send the messages of a page one by one, and record those that cannot be sent in `skipped`."""
+    """Send the messages of a page, which is emptied, and record those that cannot be sent in `skipped`."""
+    answers: list[bytes] = []
+    await _format_answers(session, plan, page, skipped, answers)
+    page.clear()
+    await _send_answers(session, answers)
+    await session.wait_until_drained()
+
+
+async def _send_answers(session: ImapSession, answers: list[bytes]) -> None:
+    """Send answers and empty their list."""
+    stream = stream_answer(answers.copy(), sum(map(len, answers)))
+    answers.clear()
+    await session.send_stream(stream)
+
+
+async def _format_answers(
+    session: ImapSession, plan: FetchPlan, page: Iterable[ReadMessage], skipped: SkippedMessages, answers: list[bytes]
+) -> None:
+    """Add the answers for a page to a list, so that its bodies need not wait for a slow client."""
+    answer_octets = 0
     selected, page_octets, scanned_octets = session.selected_mailbox, 0, 0
     word = responses.UIDFETCH if session.uid_only else responses.FETCH
     for read_message in page:
+        if answer_octets > _ANSWERS_MAX:
+            answer_octets = 0
+            await _send_answers(session, answers)
         message = MessageSections(read_message, session.services.part_reader, selected.mailbox.row.id)
         page_octets += message.size
         try:
@@ -87,13 +116,18 @@ async def send_each_message(
                 skipped.code = b"UNAVAILABLE"
             continue
         number = message.row.uid if session.uid_only else selected.view.find_number(message.row.uid)
-        await session.send_paced(responses.fetch(number, pieces, word=word))
-        scanned_octets += message.scanned_octets
+        octets = sum(map(len, pieces))
+        if octets <= SMALL_MESSAGE_MAX:
+            answers.append(responses.fetch(number, pieces, word=word))
+        else:
+            answers += responses.list_fetch_pieces(number, pieces, word=word)
+        answer_octets += octets
+        pieces.clear()
+        scanned_octets += message.scanned_octets + _MESSAGE_COST
         if scanned_octets > SCANNED_OCTETS_MAX:
             scanned_octets = 0
             await session.wait_until_drained()
     session.peak_message_octets = max(session.peak_message_octets, page_octets)
-    await session.wait_until_drained()
 
 
 async def _format_items(session: ImapSession, items: tuple[FetchItem, ...], message: MessageSections) -> list[bytes]:

@@ -1,7 +1,7 @@
 """The route of FETCH for complete messages, which are sent without being parsed."""
 
 from array import array
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from sora.core.mailbox.targets import MessageTargets
@@ -20,6 +20,8 @@ from sora.servers.imap.fetch_reading import mark_seen, read_bodies_in_pages
 from sora.servers.imap.fetch_sections import SkippedMessages, send_each_message
 from sora.servers.imap.session import ImapSession
 from sora.storage.interfaces.model import ListedMessages
+from sora.storage.transfers.budget import SMALL_MESSAGE_MAX
+from sora.storage.transfers.outgoing import stream_answer
 
 _BATCH_OCTETS: Final = 65_536
 """Octets after which a batch of whole messages is sent; larger batches cost more memory management."""
@@ -36,14 +38,28 @@ async def send_whole_messages(
         if bodies is None:
             await send_each_message(session, plan, page, skipped)
             continue
-        session.peak_message_octets = max(session.peak_message_octets, sum(map(len, bodies)))
-        pieces, sizes = _format_whole_messages(session, plan, page, bodies)
-        count, first_unsent, batch_octets = len(sizes), 0, 0
-        for end, size in enumerate(sizes, 1):
-            batch_octets += size
-            if batch_octets >= _BATCH_OCTETS or end == count:
-                await session.send_paced(b"".join(pieces[4 * first_unsent : 4 * end]))
-                first_unsent, batch_octets = end, 0
+        octets = sum(map(len, bodies))
+        session.peak_message_octets = max(session.peak_message_octets, octets)
+        batches = _join_batches(*_format_whole_messages(session, plan, page, bodies))
+        if octets <= SMALL_MESSAGE_MAX:
+            for batch in batches:
+                await session.send_paced(batch)
+        else:
+            bodies.clear()
+            page.clear()
+            await session.send_stream(stream_answer(batches, octets))
+
+
+def _join_batches(pieces: list[bytes], sizes: list[int]) -> Iterator[bytes]:
+    """Yield the result of `_format_whole_messages` in batches. A large body is not copied."""
+    first_unsent = batch_octets = 0
+    for end, size in enumerate(sizes, 1):
+        batch_octets += size
+        if batch_octets >= _BATCH_OCTETS or end == len(sizes):
+            batch = pieces[4 * first_unsent : 4 * end]
+            yield from batch if size > SMALL_MESSAGE_MAX else [b"".join(batch)]
+            first_unsent = end
+            batch_octets = 0
 
 
 def _format_whole_messages(

@@ -22,6 +22,7 @@ from sora.mail.selected.message_changer import MessageChanger
 from sora.mail.storing.append import Appender
 from sora.net.connection_limits import ConnectionLimits
 from sora.protocols.imap import states
+from sora.storage.transfers.budget import MessageMemory
 
 Fields = tuple[tuple[str, str | None], ...]
 LOGGED_FIELDS: Final = ("name", "version", "os", "vendor")
@@ -106,6 +107,7 @@ class ImapServices:
     """Whether a filter needs the ClientHello and the transport can provide it before the handshake."""
     wake_uploader: Callable[[], None] = lambda: None
     append_limit: int = limits.MESSAGE_MAX
+    memory: MessageMemory = attrs.field(factory=MessageMemory)
     session_memory: int = limits.SESSION_MEMORY
     sieve_server: bytes = b""
     """The ManageSieve URL for event scripts (RFC 6785 2.1); empty without event scripts."""

@@ -28,9 +28,11 @@ from sora.protocols.imap.fetch_parse import FetchCommand, FetchItem
 from sora.protocols.imap.tokens import ImapSyntaxError
 from sora.protocols.wire import client_hello
 from sora.servers.imap.command_row import CommandTable
+from sora.servers.imap.large_literals import LargeLiterals
 from sora.servers.imap.selected_mailbox import SelectedMailbox
 from sora.servers.imap.services import ImapClientInfo, ImapServices
 from sora.storage.interfaces.model import Actor
+from sora.storage.transfers.spool import SPOOL_BLOCK_MAX
 
 REPORT_INTERVAL: Final = 1.0
 """Seconds before the first progress report and between reports."""
@@ -67,6 +69,8 @@ class ImapSession(ClientConnection[ImapInput]):
         self.hidden_capabilities = services.hidden_capabilities
         """Capabilities, in upper case, that are hidden from this client."""
         self.framer = self.make_framer()
+        self.large_literals: LargeLiterals | None = None
+        """Those of the command that is arriving."""
         self.client = ImapClientInfo()
         """The identity of the client from its ID and its TLS."""
         self._hello_waiter: Deferred[None] | None = None
@@ -104,6 +108,7 @@ class ImapSession(ClientConnection[ImapInput]):
             append_max=self.services.append_limit,
             together_max=self.services.session_memory,
             any_size_unasked=has_literal_plus,
+            piece_size=SPOOL_BLOCK_MAX,
         )
 
     def feed(self, data: bytes) -> list[ImapInput]:
@@ -124,8 +129,16 @@ class ImapSession(ClientConnection[ImapInput]):
 
     def finish_event(self, event: ImapInput) -> None:
         # Only input of the client restarts its idle timeout.
-        if type(event) is not SessionWake:
+        if type(event) is framer.LiteralPiece:
+            self.handle_partial_input(len(event.data))
+        elif type(event) is not SessionWake:
             self.start_idle_timeout()
+
+    def drop_large_literals(self) -> None:
+        """Forget the large literals of a command that has ended."""
+        if self.large_literals is not None:
+            self.large_literals.content.close()
+            self.large_literals = None
 
     def queue_events(self, events: list[framer.Event]) -> None:
         """Queue events that the framer returned after a decision."""
@@ -366,6 +379,7 @@ class ImapSession(ClientConnection[ImapInput]):
 
     def handle_disconnect(self) -> None:
         self.wheel.remove(self.progress)
+        self.drop_large_literals()
         self.unselect()
         self.stop_notifying()
         super().handle_disconnect()

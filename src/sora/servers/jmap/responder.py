@@ -68,6 +68,8 @@ from sora.servers.use_cases.caller import AnonymousCaller, SignedInCaller, make_
 from sora.servers.use_cases.client_origin import identify_visitor
 from sora.servers.use_cases.downloads import make_content_answer
 from sora.storage.requester import set_client_requester
+from sora.storage.transfers.budget import MemoryClaim
+from sora.storage.transfers.outgoing import stream_answer
 
 T = TypeVar("T")
 PREFIXES: Final = ("/.well-known/jmap", "/jmap/")
@@ -207,7 +209,7 @@ class JmapResponder:
         size = sum(map(len, pieces))
         if size <= SMALL_ANSWER_MAX:
             return HttpAnswer(HTTPStatus.OK, b"".join(pieces))
-        stream = self._services.sending_memory.send_pieces(context.user.account, pieces)
+        stream = stream_answer(pieces, size)
         return HttpAnswer(HTTPStatus.OK, stream=stream, size=size)
 
     async def _run_calls(
@@ -232,7 +234,10 @@ class JmapResponder:
 
         async def run_request(jmap_request: JmapRequest, head: Mapping[str, Any]) -> deque[bytes]:
             own_context = JmapContext(user=user, services=self._services)
-            return await self._run_with_limits(own_context, self._run_calls(jmap_request, request, own_context, head))
+            with MemoryClaim(self._services.message_memory):
+                return await self._run_with_limits(
+                    own_context, self._run_calls(jmap_request, request, own_context, head)
+                )
 
         listener = self._make_listener(context)
         listener.check_limits()
@@ -286,7 +291,6 @@ class JmapResponder:
         requested_type = (parse_qs(re.sub(r"(?<=\w)\+(?=\w)", "%2B", query)).get("type") or [""])[0]
         part = _read_range(request, len(data))
         answer = make_content_answer(
-            context.user,
             data if part is None else data[part.start : part.stop],
             choose_media_type(requested_type),
             name=decode_uri_part(name) or "",

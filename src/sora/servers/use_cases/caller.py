@@ -38,6 +38,7 @@ from sora.storage.interfaces.mail_store import MailboxStore, MessageStore
 from sora.storage.interfaces.model import Actor
 from sora.storage.interfaces.quotas import QuotaStore
 from sora.storage.interfaces.vacations import VacationStore
+from sora.storage.transfers.budget import MessageMemory
 
 T = TypeVar("T")
 NAMES_MAX: Final = 20_000
@@ -133,6 +134,7 @@ class UserServices(MailReadingServices):
     """Seconds for which these answers are kept."""
     audit_trail: AuditTrail
     wake_uploader: Callable[[], None]
+    message_memory: MessageMemory
     sending_memory: SendingMemory
     """The memory for messages that are being sent."""
     event_listeners: set[UserEventListener] = attrs.field(factory=set)

@@ -1,13 +1,12 @@
 """Sends the content of mail to a browser so that it never runs there as a part of a web page."""
 
 import re
-from collections.abc import AsyncGenerator
 from http import HTTPStatus
 from typing import Final
 from urllib.parse import quote
 
 from sora.servers.http.exchange import HttpAnswer
-from sora.servers.use_cases.caller import SignedInCaller
+from sora.storage.transfers.outgoing import stream_answer
 
 FILE_TYPE: Final = "application/octet-stream"
 _MEDIA_TYPE: Final = re.compile(r"[\w!#$&^.+-]++/[\w!#$&^.+-]++ *+(?:;[ -+\--~]*+)?", re.ASCII)
@@ -27,7 +26,7 @@ _HEADERS: Final = (
 
 
 def make_content_answer(
-    user: SignedInCaller, data: bytes, type: str, *, name: str = "", saved: bool = False, for_viewer: bool = False
+    data: bytes, type: str, *, name: str = "", saved: bool = False, for_viewer: bool = False
 ) -> HttpAnswer:
     """Return an answer with content of a message, in a sandbox for browsers and with a type that they do not run.
 
@@ -41,7 +40,7 @@ def make_content_answer(
     if name:
         plain = "".join(character if character.isascii() and character not in '"\\%' else "_" for character in name)
         disposition += f"; filename=\"{plain}\"; filename*=UTF-8''{quote(name.encode('utf-8', 'replace'), safe='')}"
-    pieces: AsyncGenerator[bytes, None] = user.services.sending_memory.split(user.account, data)
+    pieces = stream_answer([data], len(data))
     # Some browsers start no PDF viewer in a sandbox. The viewer gives a document no access to this origin.
     policy = _POLICY if is_viewed else _POLICY + b"; sandbox"
     headers = [(b"content-security-policy", policy), *_HEADERS, (b"content-disposition", disposition.encode("ascii"))]

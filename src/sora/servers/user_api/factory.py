@@ -14,6 +14,7 @@ from sora.servers.http.connection_limits import HttpConnectionLimits
 from sora.servers.http.exchange import HttpAnswer, HttpRequestData
 from sora.servers.http.server import ApiFactory, HttpServerLimits, RequestHandler
 from sora.servers.use_cases.caller import UserServices
+from sora.storage.transfers.incoming import IncomingMessage
 
 METRICS_PROTOCOL: Final = "http"
 """The name of the protocol in metrics."""
@@ -33,12 +34,18 @@ class UserApiFactory(ApiFactory):
     """The connections of one server."""
 
     def __init__(self, api: UserApi, reactor: Reactor, get_readiness_note: Callable[[], str] = str) -> None:
-        super().__init__(api.calls, reactor=reactor, connection_limits=api.connection_limits, bounds=api.bounds)
+        super().__init__(
+            api.calls,
+            reactor=reactor,
+            connection_limits=api.connection_limits,
+            bounds=api.bounds,
+            message_memory=api.services.message_memory,
+        )
         self.services = api.services
         self._get_readiness_note = get_readiness_note
 
-    async def _run_handler(self, request: Any, request_data: HttpRequestData) -> HttpAnswer:
-        answer = await super()._run_handler(request, request_data)
+    async def _run_handler(self, request_data: HttpRequestData, large_body: IncomingMessage | None) -> HttpAnswer:
+        answer = await super()._run_handler(request_data, large_body)
         if request_data.method == "HEAD" and (note := self._get_readiness_note()):
             return attrs.evolve(answer, headers=[*answer.headers, (HTTP_FIELD, note.strip().encode())])
         return answer

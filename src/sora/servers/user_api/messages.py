@@ -41,6 +41,7 @@ from sora.servers.use_cases.opened_mailboxes import (
     open_mailbox_of,
 )
 from sora.servers.use_cases.summaries import Summary, read_summaries
+from sora.storage.transfers.budget import reserve_memory
 
 OPERATIONS = OperationList()
 
@@ -89,7 +90,7 @@ async def _read_message(
     if not located.uids:
         raise NoSuchMessage(MISSING_MESSAGE_TEXT)
     (reading,) = await services.reader.plan_readings([WantedBody(located.get_body_ref(0), choose_spans)])
-    services.sending_memory.require(user.account, len(located.traces[0]) + reading.size)
+    await reserve_memory(reading.size)
     return add_trace(located.traces[0], (await services.reader.read_planned([reading]))[0])
 
 
@@ -114,7 +115,7 @@ async def get_text(user: SignedInCaller, command: OneOwnMessage) -> HttpAnswer:
     """Return the text of a message alone."""
     async with open_mailbox_of(user, command.id) as opened:
         seen = await _show_message(user, opened, command.id.uid)
-    return make_content_answer(user, seen.text.encode("utf-8", "replace"), PLAIN_TEXT_TYPE)
+    return make_content_answer(seen.text.encode("utf-8", "replace"), PLAIN_TEXT_TYPE)
 
 
 @OPERATIONS.add("GET", "/messages/{id}/raw", answer=bytes, media_type="message/rfc822")
@@ -122,7 +123,7 @@ async def download_message(user: SignedInCaller, command: OneOwnMessage) -> Http
     """Return a message as received, as a download."""
     async with open_mailbox_of(user, command.id) as opened:
         raw, _ = await _read_message(user, opened, command.id.uid, lambda outline: [BodySpan(0, outline.size)])
-    return make_content_answer(user, raw, "message/rfc822", name=f"message-{command.id}.eml", saved=True)
+    return make_content_answer(raw, "message/rfc822", name=f"message-{command.id}.eml", saved=True)
 
 
 @attrs.frozen
@@ -168,4 +169,4 @@ async def get_part(user: SignedInCaller, command: OnePart) -> HttpAnswer:
     part = await user.services.run_parsing(_extract_part, raw, command.number, command.download, layout)
     if part is None:
         raise RequestProblem(HTTPStatus.NOT_FOUND, "the message has no such part")
-    return make_content_answer(user, part.data, part.type, name=part.name, saved=part.saved)
+    return make_content_answer(part.data, part.type, name=part.name, saved=part.saved)

@@ -69,10 +69,6 @@ class ShareTests(unittest.SynchronousTestCase):
         self.assertEqual(jobs.database.max_connections, process_limits.POOL_MIN)
         self.assertFalse(jobs.local_cache.enabled)
 
-    def test_each_worker_gets_enough_delivery_memory_for_the_largest_allowed_message(self) -> None:
-        self.assertEqual(process_limits.find_delivery_octets_max(self.configuration, 2), 67_108_864)
-        self.assertEqual(process_limits.find_delivery_octets_max(self.configuration, 16), 52_428_800)
-
     def test_database_pool_is_reduced_to_the_number_of_connections_allowed_per_process(self) -> None:
         part = process_limits.limit_pool(DatabaseSettings(min_connections=4, max_connections=8), 3)
         self.assertEqual((part.min_connections, part.max_connections), (3, 3))

@@ -224,12 +224,6 @@ class DataTests(SynchronousTestCase):
         peer = Peer().begin(mail="MAIL FROM:<> BODY=BINARYMIME")
         self.assertEqual(codes(peer.send_lines("DATA")), ["503 5.5.1"])
 
-    def test_lmtp_answers_452_for_each_recipient_if_the_message_was_dropped_to_free_memory(self) -> None:
-        peer = Peer().begin("a@b.c", "d@b.c")
-        peer.send_lines("DATA", "x")
-        peer.core.drop_content()
-        self.assertEqual(codes(peer.send_lines(".")), ["452 4.3.1"] * 2)
-
 
 class ChunkTests(SynchronousTestCase):
     def test_bdat_chunks_are_joined_unchanged(self) -> None:
@@ -263,9 +257,8 @@ class ChunkTests(SynchronousTestCase):
         peer = Peer(message_max=10_000).begin()
         peer.send(b"BDAT 1\r\nx" * 5_000)
         self.assertEqual(peer.core.held_octets, 5_000)
-        peer.core.drop_content()
+        self.assertEqual(peer.core.drain_chunks(), b"x" * 5_000)
         self.assertEqual(peer.core.held_octets, 0)
-        self.assertEqual(codes(peer.send(b"BDAT 0 LAST\r\n")), ["452 4.3.1"])
 
 
 class PipeliningTests(SynchronousTestCase):

@@ -90,15 +90,6 @@ class EndOfDataTests(SynchronousTestCase):
         self.assertEqual(content(b"..\r\n" * 3 + b".\r\n", message_max=9), [LmtpContent(b".\r\n" * 3)])
         self.assertEqual(content(b"..\r\n" * 3 + b".\r\n", message_max=8), [LmtpContent(b"", ContentFault.TOO_LARGE)])
 
-    def test_lmtp_parser_reads_to_the_final_dot_before_it_reports_a_lack_of_memory(self) -> None:
-        one = framer()
-        one.feed(b"DATA\r\n")
-        one.expect_content()
-        one.feed(b"a\r\n")
-        one.drop_content()
-        self.assertEqual(one.held_octets, 0)
-        self.assertEqual(one.feed(b"b\r\n.\r\n"), [LmtpContent(b"", ContentFault.NO_ROOM)])
-
 
 class ChunkTests(SynchronousTestCase):
     def test_bdat_chunks_may_contain_any_octets(self) -> None:

@@ -11,6 +11,7 @@ from sora.core.errors import DatabaseUnavailable
 from sora.core.limits import UPLOAD_PER_MINUTE_MIN
 from sora.servers.http.memory import UNCOUNTED_MAX
 from sora.servers.http.server import RECEIVE_TIMEOUT, HttpServerLimits
+from sora.storage.transfers.spool import SpoolFile
 from tests.unit.servers.admin_api.api_case import KEY, ApiTestCase, parse_responses
 from tests.unit.servers.user_api.user_api_case import BOB, UserApiTestCase
 
@@ -34,30 +35,34 @@ class UploadTests(UserApiTestCase):
         return protocol, transport
 
     def held(self) -> int:
-        return self.factory.memory.octets
+        return self.factory.message_memory.octets
 
     def test_only_the_received_octets_of_an_http_upload_count_towards_the_memory_limit(self) -> None:
         for _ in range(20):
             self.upload(self.token, 1)
         self.assertEqual(self.held(), 0)
         self.upload(self.sign_in(BOB), LARGE - 1)
-        self.assertEqual(self.held(), LARGE - 1 - UNCOUNTED_MAX)
+        self.assertEqual(self.held(), LARGE - 1)
 
     def test_http_uploads_of_one_account_do_not_block_other_accounts(self) -> None:
+        self.factory.message_memory.octets_max = 2 * LARGE
         bob = self.sign_in(BOB)
         mine = [self.upload(self.token, LARGE - 1) for _ in range(5)]
+        self.assertLessEqual(self.held(), LARGE)
         protocol, transport = self.upload(bob, LARGE - 1)
         protocol.dataReceived(b"x")
         self.assertEqual([answer.status for answer in parse_responses(transport.value())], [201])
         for protocol, _ in mine:
             protocol.dataReceived(b"x")
         told = sorted(answer.status for _, transport in mine for answer in parse_responses(transport.value()))
-        self.assertEqual(told, [201, 201, 503, 503, 503])
+        self.assertEqual(told, [201] * 5)
         self.assertEqual(self.held(), 0)
 
     def test_small_http_requests_work_when_memory_for_uploads_is_exhausted(self) -> None:
-        self.factory.bounds = HttpServerLimits(bodies_max=0)
-        self.upload(self.token, LARGE)
+        self.factory.message_memory.octets_max = 0
+        self.factory.message_memory.spool = SpoolFile(free_min=2**62)
+        _, transport = self.upload(self.token, LARGE)
+        self.assertEqual([answer.status for answer in parse_responses(transport.value())], [503])
         self.sign_in(BOB)
         self.call_ok("POST", "/mailboxes", {"name": "Small"})
 
@@ -77,8 +82,8 @@ class UploadTests(UserApiTestCase):
         self.assertEqual(self.held(), 0)
 
     def test_http_upload_below_the_minimum_rate_gets_408(self) -> None:
-        slow, told = self.upload(self.token, UNCOUNTED_MAX + 1)
-        steady, _ = self.upload(self.token, UNCOUNTED_MAX + 1)
+        slow, told = self.upload(self.token, LARGE // 2)
+        steady, _ = self.upload(self.token, LARGE // 2)
         self.clock.advance(59)
         for protocol, octets in ((slow, UPLOAD_PER_MINUTE_MIN - 1), (steady, UPLOAD_PER_MINUTE_MIN)):
             protocol.dataReceived(b"x" * octets)
@@ -86,8 +91,8 @@ class UploadTests(UserApiTestCase):
         self.clock.advance(1)
         self.assertEqual([answer.status for answer in parse_responses(told.value())], [408])
         self.assertTrue(told.disconnecting)
-        self.assertEqual(self.held(), UPLOAD_PER_MINUTE_MIN + 1)
-        steady.dataReceived(b"x" * (LARGE - UNCOUNTED_MAX - 1 - UPLOAD_PER_MINUTE_MIN))
+        self.assertEqual(self.held(), LARGE // 2 + UPLOAD_PER_MINUTE_MIN)
+        steady.dataReceived(b"x" * (LARGE // 2 - UPLOAD_PER_MINUTE_MIN))
         self.assertEqual(self.held(), 0)
 
     def test_slow_http_upload_is_not_aborted_if_the_minimum_rate_is_zero(self) -> None:
@@ -117,10 +122,10 @@ class KeyTests(ApiTestCase):
             self.clock.advance(1)
             self.assertEqual(transport.producerState, "producing")
             protocol.dataReceived(b" " * (LARGE // 2))
-            self.assertEqual(self.factory.memory.octets, 0)
+            self.assertEqual(self.factory.message_memory.octets, 0)
         for key in (KEY, self.key("panel")):
             protocol, _ = self.upload(key, LARGE // 2)
-            self.assertEqual(self.factory.memory.octets, LARGE // 2 - UNCOUNTED_MAX)
+            self.assertEqual(self.factory.message_memory.octets, LARGE // 2)
             protocol.connectionLost(Failure(ConnectionDone()))  # type: ignore[no-untyped-call]
 
     def test_wrong_api_key_gets_401_even_if_the_whole_upload_arrives_before_the_key_is_checked(self) -> None:
@@ -134,7 +139,7 @@ class KeyTests(ApiTestCase):
     def test_http_upload_is_discarded_and_gets_503_if_the_api_key_lookup_fails(self) -> None:
         self.patch(self.store.api_keys, "find", lambda hash: fail(DatabaseUnavailable("away")))
         protocol, transport = self.upload("panel", LARGE // 2)
-        self.assertEqual(self.factory.memory.octets, 0)
+        self.assertEqual(self.factory.message_memory.octets, 0)
         protocol.dataReceived(b" " * (LARGE // 2))
         self.assertEqual([answer.status for answer in parse_responses(transport.value())], [503])
 
@@ -150,7 +155,7 @@ class KeyTests(ApiTestCase):
         protocol.dataReceived(self.request("POST", "/api/v1/accounts", headers={"Transfer-Encoding": "chunked"}))
         for _ in range(200):
             protocol.dataReceived(b"100000\r\n" + b"x" * 0x100000 + b"\r\n")
-            self.assertLessEqual(self.factory.memory.octets, self.calls.body_max)
+            self.assertLessEqual(self.factory.message_memory.octets, self.calls.body_max)
         protocol.dataReceived(b"0\r\n\r\n")
         self.assertEqual([answer.status for answer in parse_responses(transport.value())], [413])
-        self.assertEqual(self.factory.memory.octets, 0)
+        self.assertEqual(self.factory.message_memory.octets, 0)

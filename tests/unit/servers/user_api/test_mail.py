@@ -209,7 +209,7 @@ class MailTests(UserApiTestCase):
         answer = self.call("GET", f"/messages/{self.upload(large)}/raw")
         self.assertEqual((answer.body, answer.headers["content-type"]), (large, "message/rfc822"))
         self.assertRegex(answer.headers["content-disposition"], r'^attachment; filename="message-\d+\.1\.eml"')
-        self.assertEqual(self.services.sending_memory.memory.octets, 0)
+        self.assertEqual(self.services.message_memory.octets, 0)
         text = self.call("GET", f"/messages/{self.upload(HELLO)}/body")
         self.assertEqual((text.body, text.headers["content-type"]), (b"Bis morgen.\n", "text/plain; charset=utf-8"))
 
@@ -217,14 +217,26 @@ class MailTests(UserApiTestCase):
         large, small = self.upload(MIXED + b"x" * 300_000), self.upload_simple("small")
         bob = self.sign_in(BOB)
         theirs = self.call_ok("POST", "/mailboxes/INBOX/messages", MIXED + b"y" * 300_000, token=bob)["id"]
-        room = self.services.sending_memory
-        room.octets_max = 1_500_000
-        room.memory.add(str(self.ids[ANN]), 1_000_000)
-        self.refused(503, "GET", f"/messages/{large}/raw")
+        memory = self.services.message_memory
+        memory.octets_max = 400_000
+        slow, transport = self.connect()
+        write = transport.write
+
+        def write_and_pause(data: bytes) -> None:
+            write(data)
+            slow.pauseProducing()
+
+        self.patch(transport, "write", write_and_pause)
+        head = f"GET /user/v1/messages/{large}/raw HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {self.token}\r\n\r\n"
+        slow.dataReceived(head.encode())
+        self.assertGreater(memory.octets, 300_000)
         self.call_ok("GET", f"/messages/{small}")
         self.assertEqual(self.call("GET", f"/messages/{theirs}/raw", token=bob).status, 200)
-        room.memory.add(str(self.ids[ANN]), -1_000_000)
-        self.assertEqual(self.call("GET", f"/messages/{large}/raw").status, 200)
+        self.assertEqual(memory.octets, 0)
+        self.patch(transport, "write", write)
+        slow.resumeProducing()
+        self.assertTrue(transport.value().endswith(MIXED + b"x" * 300_000))
+        self.assertEqual(memory.spool.block_count, 0)
 
     def test_user_api_answers_404_for_an_unknown_message_id_and_422_for_a_malformed_one(self) -> None:
         id = self.upload_simple("one")

@@ -43,6 +43,7 @@ from sora.servers.user_api.factory import UserApi, UserApiFactory
 from sora.servers.user_api.table import OPERATIONS
 from sora.sieve.compile import EXTENSIONS
 from sora.storage.interfaces.model import NewMailbox
+from sora.storage.transfers.budget import MessageMemory
 from tests.blocking_store import BlockingStore
 from tests.memory_objects import MemoryObjects
 from tests.uncached_reader import UncachedBodyReader
@@ -158,6 +159,7 @@ class UserApiTestCase(unittest.SynchronousTestCase):
             recovery=MailRecovery(store),
             quota_store=store.quotas,
             grace_period=14 * 86_400.0,
+            message_memory=MessageMemory(),
             sending_memory=SendingMemory(),
         )
 

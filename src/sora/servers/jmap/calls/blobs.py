@@ -12,6 +12,7 @@ from sora.mime.wrapped import is_wrapped_message, unwrap_message
 from sora.protocols.jmap.object_ids import BlobSource, ObjectKind, read_blob_id
 from sora.servers.jmap.calls.context import JmapContext
 from sora.storage.interfaces.model import BodyRef, FetchWant
+from sora.storage.transfers.budget import reserve_memory
 
 DEFAULT_MEDIA_TYPE: Final = "application/octet-stream"
 _TYPE_MAX: Final = 200
@@ -78,7 +79,7 @@ async def _read_upload(context: JmapContext, id: str) -> bytes | None:
     if blob is None:
         return None
     await context.budget.spend_reading(blob.size)
-    context.services.sending_memory.require(context.user.account, blob.size)
+    await reserve_memory(blob.size)
     return await context.services.blobs.read_blob(blob)
 
 
@@ -119,7 +120,7 @@ async def _read_around_part(
     reader = context.services.reader
     (reading,) = await reader.plan_readings([WantedBody(message.ref, partial(list_part_spans, number))])
     await context.budget.spend_reading(reading.size)
-    context.services.sending_memory.require(context.user.account, reading.size)
+    await reserve_memory(reading.size)
     return add_trace(message.trace, (await reader.read_planned([reading]))[0])
 
 
@@ -132,7 +133,7 @@ async def read_copy(context: JmapContext, copy: EmailCopy) -> bytes | None:
 async def read_body(context: JmapContext, ref: BodyRef) -> bytes:
     """Return the octets of a stored message without its trace header. Raises an error if they cannot be read now."""
     await context.budget.spend_reading(ref.size)
-    context.services.sending_memory.require(context.user.account, ref.size)
+    await reserve_memory(ref.size)
     # This keeps a large body at hand for a client that downloads it in ranges.
     (body,) = await context.services.reader.read_planned([BodyReading(ref)])
     return add_trace(b"", body)[0]

@@ -15,6 +15,7 @@ from sora.core.errors import LimitReached
 from sora.core.limits import TURN_TIME_MAX
 from sora.mail.emails.sliced_work import iterate_slices
 from sora.protocols.jmap.limits import JmapLimits
+from sora.storage.transfers.budget import get_claim
 
 T = TypeVar("T")
 SMALL_ANSWER_MAX: Final = 1_000_000
@@ -110,6 +111,9 @@ class RequestBudget:
         self._reading.spend(octets)
         self._read_octets += octets
         if self._read_octets > SMALL_READING_MAX and not self._is_large_reader:
+            if not self._turns.reading.tokens and (claim := get_claim()) is not None:
+                # The other readers may be waiting for this memory.
+                claim.release()
             await self._turns.reading.acquire()
             self._is_large_reader = True
         await self.pause()

@@ -272,7 +272,6 @@ async def _add_bodies(context: JmapContext, emails: Sequence[_LocatedEmail], sel
     choose_spans = partial(list_body_spans, selection, with_header=with_header)
     readings = await reader.plan_readings([WantedBody(email.ref, choose_spans) for email in emails])
     size = sum(reading.size for reading in readings)
-    context.services.sending_memory.require(context.user.account, size)
     await context.budget.spend_reading(size + sum(len(email.trace) for email in emails))
     async for portion, bodies in reader.read_portions(readings):
         async for email, body in context.budget.iterate(zip(emails[portion], bodies, strict=True)):

@@ -87,7 +87,6 @@ async def _read_previews(
         octets_left -= _measure(copy)
         if octets_left >= 0:
             by_mailbox[copy.mailbox.row.id][copy.uid] = id
-    services.sending_memory.require(context.user.account, BODIES_SIZE_MAX - max(0, octets_left))
     previews: dict[str, str | None] = {}
     texts_left = _FILE_TEXTS_MAX
     for mailbox, ids in by_mailbox.items():

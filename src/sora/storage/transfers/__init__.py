@@ -1,0 +1,1 @@
+"""Messages on their way from and to clients, within one memory budget."""
