@@ -305,6 +305,13 @@ class StorageSection:
         "Store many small bodies in one object. Default: true.",
         example=True,
     )
+    compression: bool | None = setting(
+        BOOLEAN,
+        None,
+        "Compress new bodies. Default: true, unless an earlier version, which cannot read them, had accounts in the"
+        " database. Set it when all nodes are upgraded.",
+        example=True,
+    )
     text_packs: bool | None = setting(
         BOOLEAN,
         None,

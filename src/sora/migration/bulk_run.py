@@ -57,6 +57,7 @@ def make_bulk_appender(
         objects=objects,
         background=threads.run,
         dedup_scope=DedupScope(configuration.storage.dedup_scope),
+        compresses=store.compresses_bodies,
         staging_max=configuration.storage.staging_max,
         message_max=message_max or configuration.limits.message_max,
     )

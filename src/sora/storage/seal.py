@@ -26,6 +26,7 @@ from twisted.internet.defer import Deferred
 from sora import aio
 from sora.aio import Reactor
 from sora.core.errors import Corrupt, ObjectStoreUnavailable, StoreInterrupted, StoreStaysAway
+from sora.storage.compression import expand_body, is_compressed_key
 from sora.storage.interfaces.objects import ObjectStore, PackStore, PeculiarStore
 from sora.storage.packing import PackingObjectStore
 from sora.storage.packs import PackedBody, PackMember, find_object_name
@@ -122,6 +123,12 @@ def seal_object(ring: KeyRing, name: str, data: bytes) -> bytes:
 
 
 def open_sealed_object(ring: KeyRing, name: str, data: bytes) -> bytes | None:
+    """Return the content of a stored object; None if it is neither sealed nor a compressed body. Raises `Corrupt`."""
+    unsealed = _unseal_object(ring, name, data)
+    return expand_body(data if unsealed is None else unsealed) if is_compressed_key(name) else unsealed
+
+
+def _unseal_object(ring: KeyRing, name: str, data: bytes) -> bytes | None:
     """Return the data that `seal_object` has sealed, or None if `data` is not sealed. Raises `Corrupt`."""
     header = _parse_header(data)
     if header is None:
@@ -217,7 +224,7 @@ class SealedObjectStore:
         """Return bodies of one pack. Raises `Corrupt` if a body was changed, or is unsealed and must not be."""
         bodies: list[bytes | None] = []
         for key, data in zip(keys, await self._pack_store.get_packed_bodies(keys), strict=True):
-            opened = None if data is None else open_sealed_object(self._ring, find_object_name(key), data)
+            opened = None if data is None else _unseal_object(self._ring, find_object_name(key), data)
             bodies.append(self._check_clear_allowed(data) if opened is None and data is not None else opened)
         return bodies
 
@@ -243,7 +250,7 @@ class SealedObjectStore:
         if not label or label.startswith("["):
             return label
         try:
-            opened = open_sealed_object(self._ring, find_object_name(key) + _LABEL_SUFFIX, b64decode(label))
+            opened = _unseal_object(self._ring, find_object_name(key) + _LABEL_SUFFIX, b64decode(label))
         except (Corrupt, ValueError):
             return ""
         return "" if opened is None else opened.decode("ascii").rstrip()
@@ -258,7 +265,7 @@ class SealedObjectStore:
             header = _parse_header(data)
             if header is not None and header.key_id not in self._ring:
                 return self._check_clear_allowed(data)
-        opened = await self._run_by_size(len(data), open_sealed_object, self._ring, find_object_name(key), data)
+        opened = await self._run_by_size(len(data), _unseal_object, self._ring, find_object_name(key), data)
         return opened if opened is not None else self._check_clear_allowed(data)
 
     @aio.returns_deferred

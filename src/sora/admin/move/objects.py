@@ -62,7 +62,8 @@ class CellObjectCarrier:
                 raise Corrupt(f"body {body.ref.id} cannot be copied: {data}; run `sora-admin check` in the source")
             if isinstance(data, Exception):
                 raise data
-            members[body.ref.id] = PackMember(make_object_key(body.scope, body.ref.hash), data)
+            key = make_object_key(body.scope, body.ref.hash, is_compressed=self._target.store.compresses_bodies)
+            members[body.ref.id] = PackMember(key, data)
         return members
 
     async def copy_upload(self, key: str, new_key: str, expires_at: str) -> None:

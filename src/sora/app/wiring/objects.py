@@ -12,6 +12,7 @@ from sora.config.location import OBJECTS_DIRECTORY
 from sora.config.model import Configuration
 from sora.config.storage import S3Section
 from sora.core.errors import ConfigurationInvalid
+from sora.storage.compressing import CompressingObjectStore
 from sora.storage.disk.file_writing import make_folders
 from sora.storage.disk.object_store import READ_TIMEOUT, DirectoryObjectStore, find_store_owner, remove_label_files
 from sora.storage.disk.root_access import act_as_owner
@@ -115,7 +116,11 @@ def remove_labels(configuration: Configuration) -> None:
 
 
 def read_bodies_in(stored: ObjectStore, configuration: Configuration, reactor: Reactor) -> PackStore:
-    """Return a view of stored objects that unpacks and decrypts bodies as configured."""
+    """Return a view of stored objects that unpacks, decrypts and expands bodies."""
+    return CompressingObjectStore(_add_sealing(stored, configuration, reactor), reactor)
+
+
+def _add_sealing(stored: ObjectStore, configuration: Configuration, reactor: Reactor) -> PackStore:
     ring = make_key_ring(configuration)
     if ring is None:
         return KeylessObjectStore(stored, presealed_prefixes=(vault.VAULT_PREFIX,))

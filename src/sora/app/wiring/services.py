@@ -126,6 +126,7 @@ class ProcessServices:
             reader=self.storage.bodies,
             on_stored=self._offer_for_outline,
             dedup_scope=DedupScope(configuration.storage.dedup_scope),
+            compresses=self.store.compresses_bodies,
             staging_max=configuration.storage.staging_max,
             message_max=configuration.limits.message_max,
             max_inline_size=configuration.parsing.max_inline_size,

@@ -23,6 +23,7 @@ from sora.mail.reading.part_reader import BackgroundRunner, is_intricate
 from sora.mime.describe import make_minimal_description, make_structures
 from sora.mime.description import BodyDescription
 from sora.observe.storage_metrics import TEXTS_CUT
+from sora.storage.compression import COMPRESSED_MARK
 from sora.storage.interfaces.mail_store import BodyReader, MailboxStore, MessageStore
 from sora.storage.interfaces.model import Actor, BodyRef, FetchWant, InsertedMessage, MailboxByName, NewBody, NewMessage
 from sora.storage.interfaces.objects import ObjectStore
@@ -99,6 +100,7 @@ class Appender:
         reader: BodyReader | None = None,
         on_stored: Callable[[BodyRef, bytes], None] = lambda ref, raw: None,
         dedup_scope: DedupScope = DedupScope.DOMAIN,
+        compresses: bool = False,
         staging_max: int = limits.STAGING_MAX,
         message_max: int = limits.MESSAGE_MAX,
         max_inline_size: int = limits.PARSED_INLINE_MAX,
@@ -115,6 +117,7 @@ class Appender:
         self._reader = reader
         self._on_stored = on_stored
         self._dedup_scope = dedup_scope
+        self._compresses = compresses
         self._staging_max = staging_max
         self._describe = describe
 
@@ -157,7 +160,7 @@ class Appender:
 
         Raises `ObjectStoreUnavailable`. The caller calls `finish_insertion` with the outcome of the insertion.
         """
-        key = make_object_key(scope, examined.hash)
+        key = make_object_key(scope, examined.hash, is_compressed=self._compresses)
         size = len(examined.raw)
         if staged and size <= self._staging_max:
             return NewBody(scope, examined.hash, size, key, examined.raw, examined.described)
@@ -375,10 +378,10 @@ class Appender:
         return [unknown] * len(messages)
 
 
-def make_object_key(scope: str, hash: bytes) -> str:
+def make_object_key(scope: str, hash: bytes, *, is_compressed: bool = False) -> str:
     """Return a new unique object key for a body in a dedup scope."""
     name = hash.hex()
-    return f"{scope}/{name[:2]}/{name}.{secrets.token_hex(8)}"
+    return f"{scope}/{name[:2]}/{name}.{secrets.token_hex(8)}{COMPRESSED_MARK if is_compressed else ''}"
 
 
 def _unwrap_outcome(outcome: InsertedMessage | Exception) -> InsertedMessage:

@@ -494,6 +494,8 @@ class AccountTransaction(Protocol):
 class MailStore(TransactionalStore, Protocol):
     """All storage interfaces of one database."""
 
+    compresses_bodies: bool = False
+    """Whether new bodies get the keys of compressed objects."""
     accounts: AccountStore
     credentials: CredentialStore
     masters: MasterStore

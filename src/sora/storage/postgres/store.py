@@ -1,7 +1,7 @@
 """The storage interfaces of one database: `storage.interfaces.mail_store.MailStore` on PostgreSQL."""
 
 from collections.abc import Awaitable, Callable, Collection
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from sora.aio import returns_deferred
 from sora.core.ids import MailboxId
@@ -70,6 +70,10 @@ if TYPE_CHECKING:
     from sora.storage.postgres.cells.own_cell import CellMembership
 
 T = TypeVar("T")
+
+
+_COMPRESSION_DELTA: Final = 106
+_IS_UNCOMPRESSED: Final = "SELECT name FROM switches WHERE name = 'uncompressed'"
 
 
 class PostgresStore(MailStore):
@@ -206,6 +210,11 @@ class PostgresStore(MailStore):
         from sora.storage.postgres.schema.migrate import READ_FORMAT_DELTA
 
         return bool((await self.database.fetch(READ_FORMAT_DELTA))[0][0] >= delta)
+
+    async def choose_compression(self, setting: bool | None) -> None:
+        """Set `compresses_bodies` by `storage.compression`. It stays false while older programs can run."""
+        is_wanted = not await self.database.fetch(_IS_UNCOMPRESSED) if setting is None else setting
+        self.compresses_bodies = is_wanted and await self.is_delta_required(_COMPRESSION_DELTA)
 
     async def warm_up(self) -> None:
         """Run typical statements on the open connections, so that the first sessions are not slower."""
