@@ -263,7 +263,7 @@ class BufferedConnection(Protocol, ABC, Generic[E]):
         try:
             async for block in blocks:
                 await self.send_paced(block)
-        except OSError:
+        except (OSError, MemoryError):
             # The peer would take any further response for the rest of its message.
             self.abort()
             raise

@@ -17,6 +17,7 @@ from sora.core.errors import ConfigurationInvalid, DatabaseUnavailable
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.observe import metrics
 from sora.observe.meters import read_value
+from sora.storage.compression import compress_body
 from tests.integration.s3.s3_server import make_bucket
 from tests.integration.s3.s3_server import server as s3_server
 from tests.integration.serving import (
@@ -120,7 +121,7 @@ class BodyTests(ServiceTests):
             self.sql("SELECT size > 1048576, stored FROM bodies ORDER BY id"), [(False, False), (True, True)]
         )
         self.assertEqual(self.sql("SELECT count(*) FROM staged_bodies"), [(1,)])
-        self.assertEqual(sum(path.read_bytes() == message("large", BIG) for path in self.objects()), 1)
+        self.assertEqual(sum(path.read_bytes() == compress_body(message("large", BIG)) for path in self.objects()), 1)
 
     async def test_uploaded_mail_leaves_the_database_and_is_read_from_the_object_store(self) -> None:
         sora, answers = await self.serve()

@@ -52,10 +52,11 @@ async def send_whole_messages(
 
 def _join_batches(pieces: list[bytes], sizes: list[int]) -> Iterator[bytes]:
     """Yield the result of `_format_whole_messages` in batches. A large body is not copied."""
+    count = len(sizes)
     first_unsent = batch_octets = 0
     for end, size in enumerate(sizes, 1):
         batch_octets += size
-        if batch_octets >= _BATCH_OCTETS or end == len(sizes):
+        if batch_octets >= _BATCH_OCTETS or end == count:
             batch = pieces[4 * first_unsent : 4 * end]
             yield from batch if size > SMALL_MESSAGE_MAX else [b"".join(batch)]
             first_unsent = end

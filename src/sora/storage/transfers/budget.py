@@ -130,7 +130,7 @@ class MessageMemory:
         """Do `SpoolFile.store_blocks`, and return None if that fails. Cancelling it would lose track of the blocks."""
         try:
             stored = await self.run_on_spool(self.spool.store_blocks, blocks, margin)
-        except OSError as error:
+        except (OSError, MemoryError, RuntimeError) as error:  # The last: its thread cannot start.
             if not self._is_spool_failing:
                 log.warn("large messages cannot wait on the disk: {error}", event="spool-failed", error=str(error))
             self._is_spool_failing = True

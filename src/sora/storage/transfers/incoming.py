@@ -79,13 +79,16 @@ class IncomingMessage:
 
     @aio.returns_deferred
     async def _write_blocks(self) -> None:
-        while blocks := self._take_blocks():
-            stored = await self._memory.spool_blocks(blocks, self._memory.spooled_by_sender[self._sender])
-            if stored is None:
-                self.close()
-                return
-            self._spooled += stored
-            self._count_spooled(len(stored))
+        try:
+            while blocks := self._take_blocks():
+                stored = await self._memory.spool_blocks(blocks, self._memory.spooled_by_sender[self._sender])
+                if stored is None:
+                    self.close()
+                    return
+                self._spooled += stored
+                self._count_spooled(len(stored))
+        except MemoryError:
+            self.close()
         self._release_spare()
 
     def _take_blocks(self) -> list[bytes]:
@@ -104,6 +107,8 @@ class IncomingMessage:
         # `join` would need the memory twice.
         whole = io.BytesIO(bytes(self.size))
         whole.writelines(chain(map(self._memory.spool.read_block, spooled), pieces))
+        if whole.tell() != self.size:
+            raise OSError("the spool lacks a part of it")
         return whole.getvalue()
 
     def _drop_spooled(self) -> None:

@@ -67,11 +67,14 @@ class _WaitingAnswer:
         self._spooled: deque[SpooledBlock] = deque()
         self._in_memory = blocks
         self._evicting = DeferredLock()
+        self._has_lost_blocks = False
 
     async def read_block(self) -> bytes:
         """Return the next block, or no octets at the end."""
         if not self._spooled and self._evicting.locked:
             await self._evicting.run(lambda: None)
+        if self._has_lost_blocks:
+            raise OSError("the process has no memory for the rest of an answer")
         if self._spooled:
             return await self._memory.run_on_spool(self._take_spooled, self._spooled.popleft())
         return next(self._in_memory, b"")
@@ -80,19 +83,27 @@ class _WaitingAnswer:
     async def evict(self) -> bool:
         """Move all blocks to the spool, and tell whether it has taken them."""
         async with self._evicting:
-            while blocks := list(islice(self._in_memory, _BLOCKS_AT_ONCE)):
-                stored = await self._memory.spool_blocks(blocks)
-                if stored is None:
-                    self._in_memory = chain(blocks, self._in_memory)
-                    return False
-                self._spooled += stored
-        return True
+            try:
+                return await self._spool_blocks()
+            except MemoryError:
+                self._has_lost_blocks = True
+                self._in_memory = iter(())
+                return True
 
     def close(self) -> None:
         """Drop all blocks, also those that are on their way to the spool."""
         self._in_memory = iter(())
         self._memory.remove_evictable(self.evict)
         self._evicting.run(self._drop_spooled)
+
+    async def _spool_blocks(self) -> bool:
+        while blocks := list(islice(self._in_memory, _BLOCKS_AT_ONCE)):
+            stored = await self._memory.spool_blocks(blocks)
+            if stored is None:
+                self._in_memory = chain(blocks, self._in_memory)
+                return False
+            self._spooled += stored
+        return True
 
     def _drop_spooled(self) -> None:
         if self._spooled:

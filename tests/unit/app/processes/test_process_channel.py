@@ -68,7 +68,6 @@ class ChannelTests(unittest.SynchronousTestCase):
             configuration=parse_configuration(TEXT),
             database=DatabaseSettings(password="hush"),
             sockets={"imap": 4},
-            octets=1_000,
             sign_in_key=b"k" * 32,
         )
         packed = process_channel.pickle_content(orders)

@@ -91,9 +91,9 @@ class SettingsTests(unittest.SynchronousTestCase):
     def test_bodies_are_encrypted_only_if_encryption_keys_are_configured(self) -> None:
         state = Path(self.mktemp())
         plain = open_objects(parse_configuration("").with_state_directory(state), Clock(), [])
-        self.assertNotIsInstance(plain, SealedObjectStore)
+        self.assertNotIsInstance(plain._inner, SealedObjectStore)
         sealing = parse_configuration(SEALING.format(active="k1", key="11" * 32)).with_state_directory(state)
-        self.assertIsInstance(open_objects(sealing, Clock(), []), SealedObjectStore)
+        self.assertIsInstance(open_objects(sealing, Clock(), [])._inner, SealedObjectStore)
 
     def test_config_is_refused_if_the_active_encryption_key_is_not_defined(self) -> None:
         with self.assertRaises(ConfigurationInvalid):
