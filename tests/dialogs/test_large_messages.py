@@ -55,6 +55,7 @@ class LargeMessageTests(unittest.TestCase):
         self.assertIn(b"a NO [TOOBIG]", await self.ask(self.client, command))
         self.assertEqual(self.memory.spool.block_count, 0)
         self.memory.spool = SpoolFile(free_min=2**62)
+        self.memory.octets_max = 100_000
         self.assertIn(b"a NO [UNAVAILABLE]", await self.append(MESSAGE))
         self.assertIn(b"* 1 EXISTS", await self.append(b"A: 1\r\n\r\n"))
 

@@ -276,6 +276,7 @@ class LargeMessageTests(LmtpCase):
 
     def test_each_recipient_gets_452_if_memory_and_disk_are_full(self) -> None:
         self.memory.spool = SpoolFile(free_min=2**62)
+        self.memory.octets_max = 100_000
         connection = self.send(self.ENVELOPE + b"DATA\r\n" + self.MESSAGE)
         self.assertEqual(self.talk(connection, b".\r\n"), ["452 4.3.1"] * 2)
         self.assert_delivered()

@@ -10,7 +10,7 @@ The principle: a request waits for memory only while the server works for others
 | that are still arriving (`incoming.py`)   | as spare memory    | they move to the spool              |
 | that are read ahead                       | as spare memory    | they are read when they are needed  |
 
-Spare memory is at most half of the budget, and a single claim always fits beside it.
+Spare memory is at most half of the budget while the spool works, and a single claim always fits beside it.
 """
 
 from collections import Counter
@@ -35,7 +35,7 @@ SMALL_MESSAGE_MAX: Final = limits.WRITE_PIECE_MAX
 STALL_TIME: Final = 10.0
 """Seconds without any admission after which the next claim passes, because those before it may hang."""
 OVERDRAFT_FACTOR: Final = 4
-"""Claims pass in that way until this multiple of the budget is in use."""
+"""The multiple of the budget up to which claims pass in that way, and messages arrive while the disk is full."""
 
 
 @attrs.define(eq=False)
@@ -102,10 +102,13 @@ class MessageMemory:
         self.octets -= octets
         self._admit_claims()
 
-    def take_spare(self, octets: int) -> bool:
+    def take_spare(self, octets: int, *, lacks_spool: bool = False) -> bool:
         """Count octets that may stay for as long as a client likes, and tell whether there was room for them."""
-        room = min(self.octets_max - self.octets, self.octets_max // 2 - self._spare_octets)
-        if self._waiting or octets > room:
+        if lacks_spool:
+            room = OVERDRAFT_FACTOR * self.octets_max - self.octets
+        else:
+            room = 0 if self._waiting else min(self.octets_max - self.octets, self.octets_max // 2 - self._spare_octets)
+        if octets > room:
             return False
         self.octets += octets
         self._spare_octets += octets

@@ -30,6 +30,7 @@ class IncomingMessage:
         """What follows the spooled blocks."""
         self._spare_octets = 0
         self._is_spooling = False
+        self._lacks_spool = False
         self._is_dropped = False
         self._writing = DeferredLock()
 
@@ -39,6 +40,9 @@ class IncomingMessage:
         if self._is_dropped:
             return False
         self._pieces.append(piece)
+        if self._lacks_spool:
+            self._stay_in_memory()
+            return False
         if self._is_spooling:
             return self.size >= (len(self._spooled) + 1) * SPOOL_BLOCK_MAX
         if self.size > SMALL_MESSAGE_MAX:
@@ -49,7 +53,7 @@ class IncomingMessage:
         return self._is_spooling
 
     async def spool_pieces(self) -> None:
-        """Move all complete blocks to the spool. If that fails, the message is dropped, and `read_all` says so."""
+        """Move all complete blocks to the spool. Without any room the message is dropped, and `read_all` says so."""
         # The writing goes on if the caller is cancelled, so that `close` finds its blocks.
         self._writing.run(self._write_blocks)
         await self._writing.run(lambda: None)
@@ -79,17 +83,28 @@ class IncomingMessage:
 
     @aio.returns_deferred
     async def _write_blocks(self) -> None:
+        if self._lacks_spool:
+            return
         try:
             while blocks := self._take_blocks():
                 stored = await self._memory.spool_blocks(blocks, self._memory.spooled_by_sender[self._sender])
                 if stored is None:
-                    self.close()
+                    self._pieces[:0] = blocks
+                    self._stay_in_memory()
                     return
                 self._spooled += stored
                 self._count_spooled(len(stored))
         except MemoryError:
             self.close()
         self._release_spare()
+
+    def _stay_in_memory(self) -> None:
+        """Count the message although it exceeds the budget, so that a node with a full disk still takes mail."""
+        self._lacks_spool = True
+        if not self._is_dropped and self._memory.take_spare(self.size - self._spare_octets, lacks_spool=True):
+            self._spare_octets = self.size
+        else:
+            self.close()
 
     def _take_blocks(self) -> list[bytes]:
         """Remove a few complete blocks from the beginning of the pieces."""

@@ -23,7 +23,7 @@ DIGESTS: Final = {
     "handover-4": "10acfb5ebb339a59",
     "handover-5": "ed8ab6041df11f27",
     "handover-6": "b5a9f7626790d1c8",
-    "handover-7": "e08165d5a00b3439",
+    "handover-7": "17f2462a486fcfa4",
 }
 """The digest of `describe_handover` for each version. That of a released version must not change."""
 

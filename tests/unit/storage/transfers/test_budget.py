@@ -168,8 +168,12 @@ class UploadTests(BudgetCase):
         self.assert_empty()
         self.failureResultOf(reading, StorageFull)
 
-    def test_sender_with_half_of_the_room_gets_no_more(self) -> None:
+    def test_uploads_without_room_in_the_spool_stay_in_memory_up_to_a_limit(self) -> None:
         self.memory.spooled_by_sender["ann"] = 2**62
-        incoming = IncomingMessage(self.memory, "ann")
-        self.finish(self.upload(incoming))
-        self.failureResultOf(incoming.read_all(), StorageFull)
+        uploads = [IncomingMessage(self.memory, "ann") for _ in range(OVERDRAFT_FACTOR + 1)]
+        for incoming in uploads:
+            self.finish(self.upload(incoming))
+        self.failureResultOf(uploads.pop().read_all(), StorageFull)
+        for incoming in uploads:
+            self.assertTrue(self.finish(incoming.read_all()) == MESSAGE)
+        self.assertEqual(self.memory.octets, 0)
