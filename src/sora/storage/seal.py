@@ -11,6 +11,7 @@ detected. A body in a pack is sealed like a separate object.
 
 import hashlib
 import hmac
+import io
 import secrets
 import struct
 from base64 import b64decode, b64encode
@@ -115,11 +116,12 @@ def seal_object(ring: KeyRing, name: str, data: bytes) -> bytes:
     header = _HEADER.pack(_MAGIC, ring.sealing_key_id, salt, len(data))
     cipher = ring.derive_cipher(ring.sealing_key_id, salt, name)
     view = memoryview(data)
-    chunks = [
-        cipher.encrypt(number.to_bytes(12, "big"), view[number * CHUNK : (number + 1) * CHUNK], header)
-        for number in range(_count_chunks(len(data)))
-    ]
-    return b"".join((header, *chunks))
+    # Joining the chunks would need their memory twice.
+    sealed = io.BytesIO(bytes(compute_sealed_size(len(data))))
+    sealed.write(header)
+    for number in range(_count_chunks(len(data))):
+        sealed.write(cipher.encrypt(number.to_bytes(12, "big"), view[number * CHUNK : (number + 1) * CHUNK], header))
+    return sealed.getvalue()
 
 
 def open_sealed_object(ring: KeyRing, name: str, data: bytes) -> bytes | None:
@@ -154,14 +156,15 @@ def decrypt_unverified(ring: KeyRing, name: str, data: bytes) -> bytes:
 
 def _open_chunks(ring: KeyRing, name: str, header: _SealedHeader, chunks: memoryview, first: int) -> bytes:
     cipher = ring.derive_cipher(header.key_id, header.salt, name)
-    parts = []
+    opened = io.BytesIO(bytes(len(chunks)))
     try:
         for number, start in enumerate(range(0, len(chunks), CHUNK + TAG), first):
             chunk = chunks[start : start + CHUNK + TAG]
-            parts.append(cipher.decrypt(number.to_bytes(12, "big"), chunk, header.raw))
+            opened.write(cipher.decrypt(number.to_bytes(12, "big"), chunk, header.raw))
     except (InvalidTag, ValueError) as error:
         raise Corrupt("a sealed object was changed") from error
-    return b"".join(parts)
+    opened.truncate()
+    return opened.getvalue()
 
 
 def compute_sealed_size(length: int) -> int:
