@@ -5,7 +5,6 @@ changed the same mailboxes. Mail should not stop for that, so the database then 
 """
 
 from collections.abc import Sequence
-from functools import partial
 from typing import Final
 
 from twisted.logger import Logger
@@ -130,17 +129,18 @@ class FailOver:
         return []
 
     async def _replay_segments(self, record: JournalRecord, lost: Sequence[SegmentName]) -> None:
-        run = partial(aio.run_in_own_thread, self._reactor)
         secret_key = derive_secret_key(await self._store.accounts.read_salt_key())
         settings = await pin_primary(self._store.pool.settings, self._reactor)
         reader = JournalReader(self._objects, self._reactor, secret_key)
         catch_up = await aio.run_in_own_thread(self._reactor, JournalCatchUp, settings, secret_key)
         try:
             async for header, blocks in reader.iterate_entries(segment.key for segment in lost):
-                await run(catch_up.write_blocks, header, blocks)
-            await run(catch_up.commit, record.position, lost[-1], self._has_seen_fail_over(record))
+                await aio.run_in_own_thread(self._reactor, catch_up.write_blocks, header, blocks)
+            await aio.run_in_own_thread(
+                self._reactor, catch_up.commit, record.position, lost[-1], self._has_seen_fail_over(record)
+            )
         finally:
-            await run(catch_up.close)
+            await aio.run_in_own_thread(self._reactor, catch_up.close)
 
     async def _continue_without(self, lost: Sequence[SegmentName]) -> bool:
         """Take the journal over if a few segments have only mail, and return whether they do."""
