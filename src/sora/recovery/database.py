@@ -1,6 +1,7 @@
 """Connects to a database without its store, and describes it, whatever its schema. Nearly everything here blocks."""
 
-from contextlib import closing
+from collections.abc import Container
+from contextlib import closing, suppress
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final
 
@@ -11,6 +12,7 @@ from sora.recovery.errors import BackupFailed
 from sora.storage.postgres.connection import hosts
 from sora.storage.postgres.connection.opening import ConnectionOpener
 from sora.storage.postgres.connection.settings import OTHER_CELL_APPLICATION, DatabaseSettings
+from sora.storage.postgres.connection.statement import quote_identifier
 from sora.storage.postgres.maintenance.journal import REHEARSAL_KEY, UNFINISHED_KEY
 
 if TYPE_CHECKING:
@@ -47,8 +49,10 @@ _COUNT_CONTENTS: Final = """
 SELECT (SELECT count(*) FROM accounts WHERE id > 0),
        (SELECT coalesce(sum(messages), 0) FROM mailboxes WHERE account_id > 0), (SELECT count(*) FROM bodies)
 """
-_COUNT_UNSAVED: Final = """
-SELECT count(*) FROM messages WHERE save_date > greatest(to_timestamp(%s), (SELECT max(moment) FROM backups))
+LIST_TABLES: Final = """
+SELECT relname::text FROM pg_class AS c
+ WHERE relnamespace = current_schema()::regnamespace AND relkind IN ('r', 'p') AND NOT relispartition
+   AND NOT EXISTS (SELECT FROM pg_depend WHERE objid = c.oid AND deptype = 'e') ORDER BY 1
 """
 _HAS_CELL: Final = "SELECT to_regclass('own_cell') IS NOT NULL"
 _CELL: Final = "SELECT name FROM own_cell"
@@ -181,6 +185,29 @@ def _read_key(settings: DatabaseSettings, name: str) -> bytes | None:
     return next((bytes(value) for (value,) in _query(settings, "SELECT value FROM keys WHERE name = %s", name)), None)
 
 
+def read_database_name(settings: DatabaseSettings) -> str:
+    """Return the random name of a database; empty if it has none. Raises `BackupFailed`."""
+    return (_read_key(settings, "catalogue") or b"").hex()
+
+
+def read_schema_version(settings: DatabaseSettings) -> int:
+    """Return the newest delta of a database of sora. Raises `BackupFailed`."""
+    return int(_query(settings, "SELECT coalesce(max(version), 0) FROM schema_version")[0][0])
+
+
+def read_own_positions(settings: DatabaseSettings) -> list[str]:
+    """Return the last segment that a database has stored, and its later attempts; none if it cannot tell."""
+    with suppress(BackupFailed):
+        return [one for (one,) in _query(settings, "SELECT unnest(attempts || position) FROM journal_position")]
+    return []
+
+
+def list_filled_tables(settings: DatabaseSettings, ignored: Container[str]) -> list[str]:
+    """Return the tables that have rows. Raises `BackupFailed`."""
+    names = [name for (name,) in _query(settings, LIST_TABLES) if name not in ignored]
+    return [name for name in names if _query(settings, f"SELECT 1 FROM {quote_identifier(name)} LIMIT 1")]  # noqa: S608
+
+
 def read_salt_key(settings: DatabaseSettings) -> bytes | None:
     """Return the secret of a database; None if it has no such table. Raises `BackupFailed`."""
     return _read_key(settings, "scram salts")
@@ -214,11 +241,6 @@ def count_saved_since(settings: DatabaseSettings, moment: datetime) -> int:
     return int(
         _query(settings, "SELECT count(*) FROM messages WHERE least(save_date, internal_date) > %s", moment)[0][0]
     )
-
-
-def count_unsaved(settings: DatabaseSettings, since: float) -> int:
-    """Return how many messages were stored after a moment and after the last backup. Raises `BackupFailed`."""
-    return int(_query(settings, _COUNT_UNSAVED, since)[0][0])
 
 
 def find_messages(settings: DatabaseSettings, bodies: list[int]) -> list[AffectedMessage]:

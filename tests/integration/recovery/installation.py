@@ -37,8 +37,9 @@ from sora.recovery.journal.watch import WriterWatch
 from sora.recovery.journal.writer import JournalWriter
 from sora.recovery.restore import temporary_database
 from sora.recovery.restore.from_backup import BackupRestoreResult
+from sora.recovery.restore.plan import RestoreWishes
 from sora.recovery.restore.state_choice import choose_backup
-from sora.recovery.restore.whole_database import DatabaseRestore, RestoreWishes
+from sora.recovery.restore.whole_database import DatabaseRestore
 from sora.recovery.states import DatabaseState, find_state
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.model import Actor, MailboxRow, NewMailbox

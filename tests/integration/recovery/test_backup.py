@@ -35,8 +35,9 @@ from sora.recovery.database import connect_to_database
 from sora.recovery.errors import BackupFailed
 from sora.recovery.restore import temporary_database, whole_database
 from sora.recovery.restore.from_backup import BackupCheckResult, BackupRestoreResult, RestoreRun
+from sora.recovery.restore.plan import RestoreWishes
 from sora.recovery.restore.state_choice import ChosenBackup, choose_backup
-from sora.recovery.restore.whole_database import DatabaseRestore, RestoreWishes
+from sora.recovery.restore.whole_database import DatabaseRestore
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.model import FetchWant, FlagChange, NewMailbox
 from sora.storage.packing import PackingObjectStore
@@ -290,10 +291,10 @@ class BackupTests(BackupCase):
         self.assertEqual(
             (await self.run_restore(chosen, name, replace=True)).warnings,
             [
-                f"a former password of {ANN} is valid again",
-                f"the account {ANN} is active again",
-                f"the account {ANN} is no longer on hold",
-                "the former API key panel is valid again",
+                f"as before again in accounts: {ANN} (status: active)",
+                "in api keys again: panel",
+                f"removed from legal holds: {ANN}",
+                f"as before again in passwords: {ANN}",
             ],
         )
 

@@ -263,10 +263,11 @@ class FormerHostTests(FollowingCase):
         await self.follow()
         self.assertTrue((await self.read_progress()).is_current)
 
-    async def test_restore_is_refused_while_the_former_host_has_mail_of_its_own(self) -> None:
+    async def test_restore_adds_the_mail_that_only_the_former_host_has(self) -> None:
+        self.sql("UPDATE accounts SET created_at = created_at - interval '1 hour'")
         await self.deliver("here")
-        with self.assertRaisesRegex(BackupFailed, r"never got \(1\)"):
-            await self.restore(replace=True, is_own_place=True)
+        await self.restore(replace=True, is_own_place=True)
+        self.assert_mail("ann inbox old", "ann inbox there", "ann inbox here")
 
 
 class FollowerTests(FollowingCase):

@@ -377,7 +377,7 @@ class PassedAddressTests(MergeCase):
         await self.back_up()
         await self.store.accounts.set_forward(self.ann, None)
         warnings = (await self.restore(replace=True)).warnings
-        self.assertIn(f"mail for {ANN} is forwarded to thief@example.net again", warnings)
+        self.assertIn(f"in forwards again: {ANN} (addresses: thief@example.net)", warnings)
 
     @long_test
     async def test_restore_names_the_rights_to_send_the_links_and_the_sign_ins_to_a_team_that_had_ended(self) -> None:
@@ -391,10 +391,10 @@ class PassedAddressTests(MergeCase):
         await store.domains.unlink_domain("example.net")
         await store.accounts.set_kind(self.ann, AccountKind.TEAM)
         expected = {
-            f"{group} may send as {ANN} again",
-            f"{ANN} is a member of {group} again",
-            "example.net is linked with example.org again",
-            f"the account {ANN} is active again",
+            f"in sending rights again: {ANN}, {group}",
+            f"in group members again: {group}, {ANN}",
+            "in linked domains again: example.net",
+            f"as before again in accounts: {ANN} (kind: person)",
         }
         self.assertEqual(expected - set((await self.restore(replace=True)).warnings), set())
 

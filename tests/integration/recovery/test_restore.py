@@ -353,7 +353,7 @@ class InterruptionTests(InstallationCase):
         await self.assert_state(DatabaseState.WRITER if owner is DumpLoader else DatabaseState.WAITING)
         result = await self.restore(replace=replace)
         self.assert_mail("ann inbox old", "ann inbox later", "bob inbox welcome")
-        self.assertEqual(result.warnings, [f"the account {ANN} is active again"])
+        self.assertEqual(result.warnings, [f"as before again in accounts: {ANN} (status: active)"])
         await self.assert_state(DatabaseState.WRITER)
         with self.assertRaisesRegex(BackupFailed, "--replace"):
             await self.restore()

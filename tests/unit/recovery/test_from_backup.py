@@ -7,15 +7,13 @@ import attrs
 from twisted.internet.defer import fail
 
 from sora import aio
-from sora.config.model import Configuration
 from sora.core.errors import ObjectStoreUnavailable
 from sora.recovery import database
 from sora.recovery.backup.repository import parse_backup_name
-from sora.recovery.database import BackupHistory
 from sora.recovery.errors import BackupFailed
-from sora.recovery.restore import whole_database
+from sora.recovery.restore.plan import RestoreWishes
 from sora.recovery.restore.state_choice import ChosenBackup, choose_backup
-from sora.recovery.restore.whole_database import DatabaseRestore, RestoreWishes
+from sora.recovery.restore.survey import RestoreSurvey
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from tests.unit.recovery.memory_backups import FIRST, MemoryBackupCase
 
@@ -23,16 +21,6 @@ from tests.unit.recovery.memory_backups import FIRST, MemoryBackupCase
 class ChooseBackupTests(MemoryBackupCase):
     def choose(self, at: datetime | None = None) -> ChosenBackup:
         return self.wait(choose_backup(self.repository, at))
-
-    def make_restore(self, chosen: ChosenBackup, cell: str = "", *, replace: bool = False) -> DatabaseRestore:
-        """Return a restore on a host that has selected a cell, or none."""
-        self.patch(whole_database, "pin_primary", mock.AsyncMock())
-        self.patch(whole_database, "require_no_writer", mock.AsyncMock())
-        host = mock.Mock(configuration=Configuration(selected_cell=cell), reactor=self.reactor)
-        host.start_database = mock.AsyncMock()
-        restore = DatabaseRestore(host, chosen, RestoreWishes(replace=replace))
-        restore._database = DatabaseSettings()
-        return restore
 
     def test_restore_selects_a_backup_by_its_time_even_if_the_microseconds_are_omitted(self) -> None:
         backups = [self.back_up(day).backup for day in range(3)]
@@ -57,12 +45,6 @@ class ChooseBackupTests(MemoryBackupCase):
         chosen = self.choose()
         self.assertEqual(chosen.source.backup, old)
         self.assertIn(f"backup {new.name} cannot be restored", chosen.skipped[0])
-        self.patch(database, "read_facts", lambda _: attrs.evolve(self.facts, accounts=1))
-        self.patch(database, "read_cell_name", lambda _: "")
-        self.patch(database, "read_history", lambda _: BackupHistory(self.database, []))
-        self.patch(database, "read_salt_key", lambda _: None)
-        with self.assertRaisesRegex(BackupFailed, f"--at {old.name}"):
-            self.wait(self.make_restore(chosen, replace=True).restore_everything())
 
     def test_restore_does_not_pass_over_a_backup_that_is_only_unavailable(self) -> None:
         old = self.back_up(0).backup
@@ -98,26 +80,10 @@ class ChooseBackupTests(MemoryBackupCase):
         self.back_up(0)
         counts = iter((2, 1, 0, 7))
         self.patch(database, "read_facts", lambda _: attrs.evolve(self.facts, connections=next(counts)))
-        run = self.make_restore(self.choose())
+        run = RestoreSurvey(
+            mock.Mock(reactor=self.reactor), self.choose(), RestoreWishes(), DatabaseSettings(), self.place
+        )
         waiting = aio.start(run._wait_until_unused())
         self.assertNoResult(waiting)
         self.reactor.pump([0.1, 0.1])
         self.assertEqual(self.successResultOf(waiting).connections, 0)
-
-    def test_restore_refuses_to_overwrite_a_cell_with_the_backup_of_another_cell(self) -> None:
-        self.back_up(0)
-        chosen = self.choose()
-
-        def check(saved: str, present: str, selected: str = "", name: str = "another") -> list[str]:
-            chosen.source.facts.cell = saved
-            self.patch(database, "read_cell_name", lambda _: present)
-            self.patch(database, "read_history", lambda _: BackupHistory(name, []))
-            run = self.make_restore(chosen, selected)
-            return self.wait(run._check_cell(chosen.source))
-
-        for names in (("one", "two"), ("one", "", "two"), ("", "two")):
-            with self.assertRaisesRegex(BackupFailed, "cannot replace the cell two"):
-                check(*names)
-        self.assertEqual(check("", ""), [])
-        self.assertIn("cells sync", check("one", "one")[0])
-        self.assertIn("directory anew", check("", "one", name=chosen.source.facts.database)[0])

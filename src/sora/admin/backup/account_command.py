@@ -40,8 +40,8 @@ class AccountCommand:
         self = cls(**{name: options[name] for name in attrs.fields_dict(cls) if name in options}, as_json=as_json)
         if self.into is not None and len(self.emails) != 1:
             raise click.UsageError("--into needs exactly one --email")
-        if not self.emails and (self._is_partial or self.dry_run):
-            raise click.UsageError("--mailbox, --flags-only and --dry-run need --email")
+        if not self.emails and self._is_partial:
+            raise click.UsageError("--mailbox and --flags-only need --email")
         return self
 
     @property
@@ -69,7 +69,7 @@ class AccountCommand:
             if self.into is not None:
                 # Loading the saved state takes long, so a mistyped address is refused first.
                 await read_receiving_account(site.store, self.into)
-            async with open_account_restore(host, site, choice, request.at) as (restore, problems):
+            async with open_account_restore(host, site, choice, request.at, self.emails) as (restore, problems):
                 wishes = self.make_wishes(backups.reactor, backups.progress)
                 results = await restore.run_each(self.emails, into=self.into, wishes=wishes)
             return [attrs.evolve(result, problems=[*result.problems, *problems]) for result in results]

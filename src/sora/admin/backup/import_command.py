@@ -117,7 +117,8 @@ async def _import_objects(host: "CommandHost", options: "RebuildOptions", closer
     from sora.app.wiring.database import find_command_database
     from sora.app.wiring.storage import open_for_administration
     from sora.recovery.restore.from_object_store import find_point_to_load, import_objects
-    from sora.recovery.restore.whole_database import DatabaseRestore, RestoreWishes
+    from sora.recovery.restore.plan import RestoreWishes
+    from sora.recovery.restore.whole_database import DatabaseRestore
 
     configuration = host.configuration
     settings = await find_command_database(configuration, host.reactor, closers)

@@ -11,7 +11,7 @@ import click
 
 from sora.admin.backup.account_command import AccountCommand
 from sora.admin.backup.command import PLACE
-from sora.admin.backup.restore_report import describe_restore, print_losses, print_warnings, report_restore
+from sora.admin.backup.restore_report import describe_restore, print_losses, print_warnings, report_plan, report_restore
 from sora.admin.backup.restore_request import OpenBackups, RestoreRequest
 from sora.admin.invocation import REFUSED, Invocation, exit_refused, exit_with_error, pass_invocation
 from sora.admin.parameters import address_callback, make_callback, parse_moment
@@ -80,7 +80,7 @@ def _parse_moment_or_name(text: str) -> datetime:
     "--mailbox", "mailboxes", multiple=True, help="With --email: only this mailbox and its subfolders (repeatable)."
 )
 @click.option("--flags-only", is_flag=True, help="With --email: only put back flags and keywords of present messages.")
-@click.option("--dry-run", is_flag=True, help="With --email: show what would be done, and change nothing.")
+@click.option("--dry-run", is_flag=True, help="Show what would be done, and change nothing.")
 @click.option("--replace", is_flag=True, help="Replace a database that has accounts.")
 @click.option(
     "--without-later-mail", is_flag=True, help="Leave out later mail, and do without damaged parts of the journal."
@@ -126,6 +126,8 @@ def restore(
         raise click.UsageError("--without-later-mail is only for restoring everything")
     if mode["rehearse"] and (any(mode_values) or mode["new_host"]):
         raise click.UsageError("--rehearse is only for restoring the database")
+    if mode["dry_run"] and not mode["emails"] and (any(mode_values) or mode["new_host"]):
+        raise click.UsageError("--dry-run is only for restoring the database or accounts")
     request = RestoreRequest(invocation, place, at, key_file, as_json, not mode["without_later_mail"])
     if mode["lists"]:
         _list_backups(request)
@@ -140,7 +142,7 @@ def restore(
     elif mode["new_host"]:
         _restore_host(request, replace=mode["replace"], asks=not mode["yes"])
     else:
-        _restore_everything(request, replace=mode["replace"], is_rehearsal=mode["rehearse"])
+        _restore_everything(request, replace=mode["replace"], is_rehearsal=mode["rehearse"], is_dry_run=mode["dry_run"])
 
 
 def _list_backups(request: RestoreRequest) -> None:
@@ -200,17 +202,20 @@ def _restore_bodies(request: RestoreRequest) -> None:
     report_restore(request.as_json, backup, result, f"the bodies of backup {backup.name} are restored")
 
 
-def _restore_everything(request: RestoreRequest, *, replace: bool, is_rehearsal: bool) -> None:
+def _restore_everything(request: RestoreRequest, *, replace: bool, is_rehearsal: bool, is_dry_run: bool) -> None:
+    from sora.recovery.restore.plan import RestorePlan
+
     uses_defaults = request.invocation.find_config() is None and request.invocation.state is None
     configuration = request.invocation.load_configuration()
     state = configuration.embedded.state
     if is_rehearsal and request.invocation.state is None and request.invocation.find_config() in (None, HOST_FILE):
         raise click.UsageError("a rehearsal must not take the place of the real server: give it its own --config")
 
-    async def work(backups: OpenBackups) -> "tuple[Backup | None, BackupRestoreResult]":
+    async def work(backups: OpenBackups) -> "tuple[Backup | None, BackupRestoreResult | RestorePlan]":
         from sora.recovery.errors import BackupFailed
+        from sora.recovery.restore.plan import RestoreWishes
         from sora.recovery.restore.state_choice import NoSuchPoint
-        from sora.recovery.restore.whole_database import DatabaseRestore, RestoreWishes
+        from sora.recovery.restore.whole_database import DatabaseRestore
 
         # The journal can serve a moment by itself, and a rehearsal too.
         try:
@@ -232,14 +237,18 @@ def _restore_everything(request: RestoreRequest, *, replace: bool, is_rehearsal:
             is_rehearsal=is_rehearsal,
             is_own_place=backups.is_own_place(configuration),
         )
+        run = DatabaseRestore(backups.make_host(), choice, wishes)
         try:
-            result = await DatabaseRestore(backups.make_host(), choice, wishes).restore_everything()
+            result = await run.preview_restore() if is_dry_run else await run.restore_everything()
         except NoSuchPoint as error:
             raise BackupFailed(f"{failure or 'there is no backup of that time'}, and {error}") from None
         result.warnings[:0] = [f"only the journal was used: {failure}"] if failure else []
         return None if choice is None else choice.source.backup, result
 
     backup, result = request.run(work, needs_place=False)
+    if isinstance(result, RestorePlan):
+        report_plan(request.as_json, result)
+        return
     subject = "the rehearsal" if is_rehearsal else "the database"
     text = describe_restore(f"{subject} in {state}" if uses_defaults else subject, backup, result)
     report_restore(request.as_json, backup, result, text, "" if configuration.cells else ": start the server")
@@ -282,7 +291,8 @@ def _restore_host(request: RestoreRequest, *, replace: bool, asks: bool) -> None
     async def work(backups: OpenBackups) -> "tuple[Backup, BackupRestoreResult, NewHost]":
         from sora.admin.backup.new_host import plan_new_host, prepare_nightly_backups
         from sora.recovery.errors import BackupFailed
-        from sora.recovery.restore.whole_database import DatabaseRestore, RestoreWishes
+        from sora.recovery.restore.plan import RestoreWishes
+        from sora.recovery.restore.whole_database import DatabaseRestore
 
         choice = await backups.choose()
         planned = plan_new_host(await backups.read_host_files(choice))

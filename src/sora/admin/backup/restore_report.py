@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 from sora.admin.invocation import REFUSED
 from sora.admin.terminal import (
     format_count,
+    make_visible,
     print_json,
     print_note,
     print_text,
@@ -14,6 +15,7 @@ from sora.admin.terminal import (
 if TYPE_CHECKING:
     from sora.recovery.backup.repository import Backup
     from sora.recovery.restore.from_backup import BackupRestoreResult
+    from sora.recovery.restore.plan import RestorePlan
 
 _MERGE_LIMITS: Final = "of later changes, only new mail and new accounts are kept"
 
@@ -30,7 +32,7 @@ def describe_restore(subject: str, backup: "Backup | None", result: "BackupResto
 def print_warnings(warnings: list[str]) -> None:
     """Print a line for each warning."""
     for warning in warnings:
-        print_note(f"warning: {warning}")
+        print_note(make_visible(f"warning: {warning}"))
 
 
 def print_unrestored_parts(parts: list[str]) -> None:
@@ -50,6 +52,18 @@ def print_losses(result: "BackupRestoreResult") -> None:
         print_note(f"lost: {loss}")
     for body in result.unavailable:
         print_note(f"not read: {body}")
+
+
+def report_plan(as_json: bool, plan: "RestorePlan") -> None:
+    """Print what a restore would do."""
+    steps = plan.describe_steps()
+    if as_json:
+        print_json({"dry_run": True, "moment": plan.steps[-1].state.moment, "steps": steps, "warnings": plan.warnings})
+        return
+    for step in steps:
+        print_text(f"would {step}")
+    print_warnings(plan.warnings)
+    print_note("this was a dry run: nothing was changed")
 
 
 def report_restore(

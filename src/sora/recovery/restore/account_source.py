@@ -1,15 +1,18 @@
 """Opens the saved state from which `restore --email` restores, while the server runs."""
 
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager, closing
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 from datetime import UTC, datetime
 from functools import partial
 
+from sora.core.errors import NoSuchAccount
 from sora.mail.reading.body_reader import CachedBodyReader
 from sora.mail.storing.importing import count_skipped_numbers
 from sora.recovery.backup.create import run_alone
+from sora.recovery.errors import BackupFailed
 from sora.recovery.import_report import RebuildSite
 from sora.recovery.restore.account_restore import AccountRestore
+from sora.recovery.restore.account_rows import AccountRows
 from sora.recovery.restore.host import RestoreHost
 from sora.recovery.restore.saved_states import JournalState, SavedState, format_moment
 from sora.recovery.restore.state_choice import ChosenBackup, StateChoice, load_chosen_state
@@ -19,9 +22,9 @@ from sora.storage.overlay import OverlayObjectStore
 
 @asynccontextmanager
 async def open_account_restore(
-    host: RestoreHost, site: RebuildSite, chosen: ChosenBackup | None, at: datetime | None
+    host: RestoreHost, site: RebuildSite, chosen: ChosenBackup | None, at: datetime | None, addresses: Sequence[str]
 ) -> AsyncIterator[tuple[AccountRestore, list[str]]]:
-    """Yield the means to restore accounts, and why the state is earlier than wanted. Raises `BackupFailed`.
+    """Yield the means to restore some accounts, and why the state is earlier than wanted. Raises `BackupFailed`.
 
     Without a moment the state is the backup, because the latest one lacks what the accounts lack.
     """
@@ -34,11 +37,17 @@ async def open_account_restore(
         else:
             salt_key = await site.store.accounts.read_salt_key()
             state = await StateChoice(host, chosen, at, [salt_key]).choose_state(site.objects)
+        rows = AccountRows(addresses)
         section = host.configuration.embedded
-        open_store = partial(open_scratch_store, section=section, reactor=host.reactor, show=host.show, with_moved=True)
+        open_store = partial(open_scratch_store, section=section, reactor=host.reactor, show=host.show, only=rows)
         state, (source, _) = await load_chosen_state(
             state, chosen, lambda one: stack.enter_async_context(open_store(one))
         )
+        for address in addresses:
+            with suppress(NoSuchAccount):
+                account = await source.accounts.read_account(address)
+                if account.id not in rows.accounts:
+                    raise BackupFailed(f"{address} only leads to the account {account.address}: name that with --email")
         choice = "" if at is not None else ", the last backup; --at chooses another moment"
         host.tell(f"using the state of {format_moment(state.moment.timestamp())} UTC{choice}")
         stored = host.open_stored_objects(is_rehearsal=bool(site.store.journal.is_rehearsal))

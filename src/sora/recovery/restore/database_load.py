@@ -19,11 +19,13 @@ from psycopg2 import sql
 
 from sora.mail.storing.importing import MODSEQ_GAP, UNKNOWN_SKIPS, count_skipped_numbers
 from sora.recovery.backup.dump_format import DumpedRows, DumpedSequence, DumpParser
-from sora.recovery.database import READ_SALT_KEY, READ_WARNINGS, WARNINGS_KEY, connect_to_database
+from sora.recovery.database import LIST_TABLES, READ_SALT_KEY, READ_WARNINGS, WARNINGS_KEY, connect_to_database
 from sora.recovery.errors import BackupFailed
 from sora.recovery.journal.content import JournalBlock, JournalHeader
 from sora.recovery.journal.listing import JournalPoint
 from sora.recovery.journal.replay import JournalReplay
+from sora.recovery.restore.account_rows import AccountRows
+from sora.recovery.restore.undone_changes import UndoneChanges
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.mail.mailbox_rows import MAILBOX_COLUMNS
 from sora.storage.postgres.maintenance.journal import REHEARSAL_KEY, UNFINISHED_KEY
@@ -160,56 +162,6 @@ _SET_KEY: Final = """
 INSERT INTO keys (name, value) VALUES (%s, convert_to(%s, 'UTF8'))
     ON CONFLICT (name) DO UPDATE SET value = excluded.value
 """
-# What gives access, and what protects mail: pairs of a digest and of the words for a warning.
-_READ_SAFEGUARDS: Final = """
-WITH names AS (SELECT account_id, address FROM addresses WHERE is_primary)
-SELECT (SELECT coalesce(json_object_agg(md5(what || proof), what), '{}') FROM (
-            SELECT format('a former password of %s is valid again', address), hash
-              FROM secrets JOIN names USING (account_id)
-            UNION ALL SELECT format('the account %s is active again', address),
-                             id || coalesce(nullif(to_jsonb(accounts) ->> 'kind', 'leaver'), 'person')
-              FROM accounts JOIN names ON account_id = id WHERE status = 'active'
-            UNION ALL SELECT format('a former password of the master %s is valid again', name), hash FROM masters
-            UNION ALL SELECT format('the former API key %s is valid again', name), hash::text FROM api_keys
-            UNION ALL SELECT format('former rights of others in %s of %s are valid again', b.name, address),
-                             concat_ws(' ', g.account_id, g.group_id, g.rights)
-              FROM grants AS g JOIN mailboxes AS b ON b.id = g.mailbox_id JOIN names ON names.account_id = b.account_id
-             WHERE NOT g.negative
-        ) AS access (what, proof)),
-       array(SELECT format('the account %s is no longer on hold', address) FROM holds JOIN names USING (account_id))
- WHERE EXISTS (SELECT FROM accounts)
-"""
-# Each by itself, because older schemas lack the table.
-_READ_FORWARDS: Final = """
-SELECT array(SELECT format('mail for %s is forwarded to %s again', a.address, target)
-               FROM forwards AS f JOIN addresses AS a USING (account_id), unnest(f.addresses) AS target
-              WHERE is_primary)
-"""
-_READ_ADMINISTRATORS: Final = """
-SELECT array(SELECT format('%s administers %s again', address, domain)
-               FROM administrators JOIN addresses USING (account_id),
-                    unnest(coalesce(domains, '{everything}')) AS domain
-              WHERE is_primary)
-"""
-_READ_ORGANISATIONS: Final = """
-WITH names AS (SELECT account_id, address FROM addresses WHERE is_primary)
-SELECT array(SELECT format('%s may send as %s again', coalesce(s.address, '$' || g.name || '@' || g.domain), o.address)
-               FROM sending_rights AS r JOIN names AS o USING (account_id)
-               LEFT JOIN names AS s ON s.account_id = r.sender_id LEFT JOIN groups AS g ON g.id = r.group_id
-              UNION ALL
-             SELECT format('%s is a member of $%s@%s again', address, g.name, g.domain)
-               FROM group_members AS m JOIN names USING (account_id) JOIN groups AS g ON g.id = m.group_id
-              UNION ALL
-             SELECT format('%s is linked with %s again', a.domain, b.domain)
-               FROM linked_domains AS a JOIN linked_domains AS b USING (organisation) WHERE a.domain < b.domain
-              UNION ALL
-             SELECT format('%s is an alias of %s again', domain, main_domain) FROM alias_domains)
-"""
-_TABLES: Final = """
-SELECT relname::text FROM pg_class AS c
- WHERE relnamespace = current_schema()::regnamespace AND relkind IN ('r', 'p') AND NOT relispartition
-   AND NOT EXISTS (SELECT FROM pg_depend WHERE objid = c.oid AND deptype = 'e') ORDER BY 1
-"""
 _VIEWS: Final = "SELECT oid::regclass::text FROM pg_class WHERE relkind IN ('v', 'm')"
 _RELATION_NAME: Final = re.compile(r"\b(?:TABLE|VIEW|RENAME TO) (?:IF NOT EXISTS )?(\w+)")
 _DAY_SUFFIX: Final = re.compile(r"_[0-9]{8}\Z")
@@ -226,7 +178,7 @@ def _explain_errors() -> Iterator[None]:
         raise BackupFailed(f"the database cannot be loaded, and stays as it was: {reason}") from None
 
 
-def _list_own_relations() -> set[str]:
+def list_own_relations() -> set[str]:
     """Return the names of the tables and views that any version of sora until this one has."""
     texts = (CREATE_VERSIONS, definitions.CREATE, *(delta.sql for delta in load_deltas()))
     return {name for text in texts for name in _RELATION_NAME.findall(text)}
@@ -240,12 +192,15 @@ class LoadPurpose(Enum):
     REHEARSAL = auto()
     READING = auto()
     """It is a temporary copy, which stays exactly as it was saved."""
+    DRY_RUN = auto()
+    """Nothing: the transaction only finds the warnings, and is rolled back."""
 
 
 class DumpLoader:
     """Loads one dump. The methods raise `BackupFailed`; the database is then unchanged."""
 
-    def __init__(self, settings: DatabaseSettings) -> None:
+    def __init__(self, settings: DatabaseSettings, only: AccountRows | None, *, keeps_later_accounts: bool) -> None:
+        """`only`: the rows to load, if not all. `keeps_later_accounts`: a merge follows the loading."""
         self._connection: Any = connect_to_database(settings)
         self._cursor = self._connection.cursor()
         self._parser = DumpParser()
@@ -256,7 +211,9 @@ class DumpLoader:
         self._former_epoch = 0
         self._former_salt_key: bytes | None = None
         self._replay: JournalReplay
-        self._former_safeguards: tuple[dict[str, str], list[str]] | None = None
+        self._undone_changes = UndoneChanges(self._read_row, keeps_later_accounts=keeps_later_accounts)
+        self._only = only
+        self._base_columns: dict[str, list[str]] = {}
         self._former_warnings: list[str] = []
         """Those of an interrupted restore, which nobody has seen."""
         self._skipped: set[str] = set()
@@ -271,18 +228,17 @@ class DumpLoader:
             run(_GRANTS)
             grants = self._cursor.fetchall()
             run("SET client_min_messages = warning; SET lock_timeout = '10s'")
-            self._check_other_tables()
             self._former_numbers = (
                 self._read_row(_READ_NUMBERS_IN_EPOCH) or self._read_row(_READ_NUMBERS) or self._former_numbers
             )
             (self._deleted_numbers,) = self._read_row(_READ_DELETED_NUMBERS) or (None,)
             (self._former_epoch,) = self._read_row("SELECT number FROM database_epoch") or (0,)
             (self._former_salt_key,) = self._read_row(READ_SALT_KEY) or (None,)
-            self._former_safeguards = self._read_safeguards()
+            self._undone_changes.remember_tables()
             (self._former_warnings,) = self._read_row(READ_WARNINGS) or ([],)
             views = self._read_names(_VIEWS)
             run(_DROP_ALL)
-            self._dropped_views = set(views) - set(self._read_names(_VIEWS)) - _list_own_relations()
+            self._dropped_views = set(views) - set(self._read_names(_VIEWS)) - list_own_relations()
             run(CREATE_VERSIONS + definitions.CREATE)
             for delta in load_deltas():
                 if delta.version <= version:
@@ -295,13 +251,15 @@ class DumpLoader:
             run(_SUSPENSIONS)
             for _, before, after in self._cursor.fetchall():
                 run(before)
-                self._resumptions.append(after)
+                # The rows of some accounts may refer to rows of others, which are not loaded.
+                unchecked = after.replace("; COMMENT ON CONSTRAINT", " NOT VALID; COMMENT ON CONSTRAINT", 1)
+                self._resumptions.append(after if self._only is None else unchecked)
 
     def _read_names(self, statement: str) -> list[str]:
         self._cursor.execute(statement)
         return [name for (name,) in self._cursor.fetchall()]
 
-    def _read_row(self, statement: str | sql.Composed) -> Any:
+    def _read_row(self, statement: str) -> Any:
         """Return a row of the replaced database; None if its table is missing or damaged."""
         self._cursor.execute("SAVEPOINT reading")
         try:
@@ -312,24 +270,6 @@ class DumpLoader:
             row = None
         self._cursor.execute("RELEASE reading")
         return row
-
-    def _check_other_tables(self) -> None:
-        """Raise `BackupFailed` if rows of another program would be dropped."""
-        (version,) = self._read_row("SELECT max(version) FROM schema_version") or (None,)
-        if (version or 0) > load_deltas()[-1].version:
-            # The tables of a later sora cannot be told from those of others.
-            return
-        own = _list_own_relations()
-        others = [
-            name
-            for name in self._read_names(_TABLES)
-            if name not in own and self._read_row(sql.SQL("SELECT 1 FROM {} LIMIT 1").format(sql.Identifier(name)))
-        ]
-        if others:
-            raise BackupFailed(
-                f"a restore would drop tables that are not sora's: move {', '.join(others)} to another schema "
-                "with ALTER TABLE … SET SCHEMA"
-            )
 
     def write_chunk(self, chunk: bytes) -> None:
         """Load the next chunk of the dump."""
@@ -349,7 +289,8 @@ class DumpLoader:
             self._add_unknown_columns(table, rows.columns, "text")
             columns = sql.SQL(", ").join(map(sql.Identifier, rows.columns))
             statement = sql.SQL("COPY {} ({}) FROM STDIN").format(sql.Identifier(table), columns)
-            self._cursor.copy_expert(statement, io.BytesIO(rows.text), size=262_144)
+            text = rows.text if self._only is None else self._only.filter_text(table, rows)
+            self._cursor.copy_expert(statement, io.BytesIO(text), size=262_144)
 
     def _add_unknown_columns(self, table: str, columns: Sequence[str], kind: str) -> None:
         """Add the operator's own columns to a table until the commit, so that its rows can be loaded."""
@@ -372,10 +313,13 @@ class DumpLoader:
             for table, columns in base.columns.items():
                 # Every value in the binary format is a valid `bytea`.
                 self._add_unknown_columns(table, columns, "bytea")
+            self._base_columns = base.columns
             self._replay = JournalReplay(self._cursor, base, secret_key)
 
     def write_blocks(self, header: JournalHeader, blocks: list[JournalBlock]) -> None:
         """Load the next object of the point. Raises `JournalDamaged`."""
+        if self._only is not None:
+            blocks = self._only.filter_blocks(self._base_columns, blocks)
         with _explain_errors():
             self._replay.write_blocks(header, blocks)
 
@@ -383,6 +327,13 @@ class DumpLoader:
         """Apply the segments of the point."""
         with _explain_errors():
             self._replay.finish(point, self._former_salt_key)
+
+    def preview_warnings(self) -> list[str]:
+        """Build the indexes, check the references, and return the warnings that a commit would record."""
+        with _explain_errors():
+            for statement in reversed(self._resumptions):
+                self._cursor.execute(statement)
+            return self._list_warnings()
 
     def commit(self, moment: datetime, purpose: LoadPurpose) -> None:
         """Build the indexes, check the references and commit. `moment` is that of the saved state."""
@@ -416,7 +367,7 @@ class DumpLoader:
             self._connection.commit()
         # Statistics only make the first queries faster. Without names, PostgreSQL would also analyze its catalog.
         with suppress(psycopg2.Error):
-            tables = sql.SQL(", ").join(map(sql.Identifier, self._read_names(_TABLES)))
+            tables = sql.SQL(", ").join(map(sql.Identifier, self._read_names(LIST_TABLES)))
             self._cursor.execute(sql.SQL("ANALYZE {}").format(tables))
             self._connection.commit()
 
@@ -431,29 +382,13 @@ class DumpLoader:
         known = {"mailboxes": mailboxes, "deleted": self._deleted_numbers, "sequences": sequences}
         run(_SKIP_NUMBERS, {"seconds": seconds, "gap": MODSEQ_GAP, "unknown": UNKNOWN_SKIPS, **known})
 
-    def _read_safeguards(self) -> Any:
-        """Return the warnings about access by a key for each, and those about holds; None without accounts."""
-        row = self._read_row(_READ_SAFEGUARDS)
-        (rights,) = self._read_row(_READ_ADMINISTRATORS) or ([],)
-        (forwards,) = self._read_row(_READ_FORWARDS) or ([],)
-        (ties,) = self._read_row(_READ_ORGANISATIONS) or ([],)
-        return row and (row[0] | {warning: warning for warning in (*rights, *forwards, *ties)}, row[1])
-
     def _list_warnings(self) -> list[str]:
         warnings = [
             *(f"{name} is no table, column or sequence of sora, and was left out" for name in sorted(self._skipped)),
             *(f"the view {name} was dropped with its tables: create it again" for name in sorted(self._dropped_views)),
-            *self._list_undone_safeguards(),
+            *self._undone_changes.iterate_warnings(),
         ]
         return list(dict.fromkeys([*self._former_warnings, *warnings]))
-
-    def _list_undone_safeguards(self) -> list[str]:
-        """Return the revocations, ended forwards, suspensions and holds that only the replaced database has."""
-        restored = self._former_safeguards and self._read_safeguards()
-        if not self._former_safeguards or not restored:
-            return []
-        (former_access, former_holds), (access, holds) = self._former_safeguards, restored
-        return sorted({access[digest] for digest in access.keys() - former_access} | (set(former_holds) - set(holds)))
 
     def close(self) -> None:
         """Close the connection. What was not committed is rolled back."""

@@ -24,7 +24,12 @@ from sora.mail.storing.importing import (
     MessageFingerprint,
     describe_lost_mailbox,
 )
-from sora.recovery.restore.mailbox_audience import MailboxInStore, check_no_new_readers
+from sora.recovery.restore.mailbox_audience import (
+    MailboxInStore,
+    check_no_new_readers,
+    exclude_new_readers,
+    find_new_reader,
+)
 from sora.recovery.restore.mailbox_pairs import LOCATION, AccountPairing, MailboxPair, pair_mailboxes, scan_messages
 from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.mail_store import BodyReader, MailStore
@@ -247,19 +252,20 @@ class MailRestore:
     async def _avoid_new_readers(
         self, former: AccountRow, mailbox: MailboxRow, account: AccountRow, row: MailboxRow, *, is_merge: bool
     ) -> MailboxRow | None:
-        """Return None if `row` may get the messages of `mailbox`, else a private one. Raises `NotPermitted`."""
-        target = row
-        while True:
-            try:
-                await check_no_new_readers(
-                    MailboxInStore(self._source, former, mailbox), MailboxInStore(self._target, account, target)
-                )
-                return None if target is row else target
-            except NotPermitted:
-                if not is_merge:
-                    raise
-            name = f"{target.name} (later)"
-            target = await self._make_importer(account).find_or_create_mailbox(name, subscribed=True, private=True)
+        """Return None if `row` may get the messages of `mailbox`, else one that may. Raises `NotPermitted`."""
+        source = MailboxInStore(self._source, former, mailbox)
+        target = MailboxInStore(self._target, account, row)
+        if not is_merge:
+            await check_no_new_readers(source, target)
+            return None
+        importer = self._make_importer(account)
+        while await find_new_reader(source, target) is not None:
+            later = await importer.find_or_create_mailbox(f"{target.row.name} (later)", subscribed=True, private=True)
+            target = MailboxInStore(self._target, account, later)
+            if not later.messages:
+                # Even a new mailbox of a team is shared with all members.
+                await exclude_new_readers(source, target)
+        return None if target.row is row else target.row
 
     async def _find_missing(
         self,

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 import attrs
 
 from sora.core.errors import NotPermitted
-from sora.core.ids import MailboxId
-from sora.core.rights import Rights
+from sora.core.ids import MailboxId, PermanentId
+from sora.core.rights import Rights, RightsEdit
 from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.grants import ANYONE, GROUP_PREFIX
 from sora.storage.interfaces.mail_store import MailStore
@@ -42,16 +42,45 @@ async def check_no_new_readers(former: MailboxInStore, present: MailboxInStore) 
 
     This holds also for the very same mailbox: its owner may have removed the messages in order to share it.
     """
+    if (identifier := await find_new_reader(former, present)) is not None:
+        raise NotPermitted(
+            f"not restored, because {present.row.name} is shared with {identifier} now, and so with somebody who "
+            "could not read these messages: remove this right, and repeat the command"
+        )
+
+
+async def exclude_new_readers(former: MailboxInStore, present: MailboxInStore) -> None:
+    """Leave the rights in the present mailbox only to people who could read the former one. Raises `NotPermitted`."""
+    store, mailbox = present.store, present.row.id
+    before = await _read_audience(former.store, former.row.id, former.owner)
+    # The present mailbox lacks the former denials.
+    permitted = set() if before.restricted else set(before.readers)
+    for entry in await store.grants.read_acl_entries(mailbox):
+        people = await _read_people(store, entry.identifier, present.owner)
+        if entry.grant.negative or permitted.issuperset(people):
+            continue
+        await store.grants.change_rights(
+            mailbox, entry.identifier, RightsEdit.REMOVE, entry.grant.rights, negative=False
+        )
+        # The other members of a group keep its rights.
+        for person in sorted(permitted.intersection(people)):
+            if (account := await store.accounts.find_account(PermanentId(person))) is not None:
+                await store.grants.change_rights(
+                    mailbox, account.address, RightsEdit.ADD, entry.grant.rights, negative=False
+                )
+    await check_no_new_readers(former, present)
+
+
+async def find_new_reader(former: MailboxInStore, present: MailboxInStore) -> str | None:
+    """Return an identifier that lets somebody read the present mailbox who could not read the former one."""
     before = await _read_audience(former.store, former.row.id, former.owner)
     now = await _read_audience(present.store, present.row.id, present.owner)
     is_denial_lifted = not before.restricted <= now.excluded
     anyone = await _make_anyone(present.store, present.owner)
     for person, identifier in now.readers.items():
         if is_denial_lifted or not (person in before.readers or anyone in before.readers):
-            raise NotPermitted(
-                f"not restored, because {present.row.name} is shared with {identifier} now, and so with somebody who "
-                "could not read these messages: remove this right, and repeat the command"
-            )
+            return identifier
+    return None
 
 
 async def _read_audience(store: MailStore, mailbox: MailboxId, owner: AccountRow) -> _Audience:

@@ -13,11 +13,12 @@ from sora.aio import Reactor
 from sora.recovery.backup.inventory import DumpFacts
 from sora.recovery.backup.repository import Backup, BackupRepository
 from sora.recovery.errors import BackupFailed
-from sora.recovery.journal.content import JournalHeader
+from sora.recovery.journal.content import JournalBlock, JournalHeader
 from sora.recovery.journal.listing import JournalListing, JournalPoint
 from sora.recovery.journal.names import JournalPosition
 from sora.recovery.journal.replay import JournalDamaged, JournalReader
 from sora.recovery.journal.secret_keys import find_secret_key, list_operator_keys
+from sora.recovery.restore.account_rows import AccountRows
 from sora.recovery.restore.database_load import DumpLoader, LoadPurpose
 from sora.recovery.restore.host import RestoreHost
 from sora.storage.interfaces.objects import ObjectStore
@@ -34,6 +35,10 @@ class JournalIncomplete(BackupFailed):
     gap = ""
     """The object that is missing or damaged, without advice."""
     damaged_keys: Sequence[str] = ()
+
+
+class JournalTooNew(BackupFailed):
+    """A newer version of sora has written a point of the journal."""
 
 
 @attrs.frozen
@@ -68,6 +73,11 @@ class ReadableBackup:
         """Yield the blocking calls that load the rows, each with its octets."""
         async for chunk in self.repository.iterate_chunks(self.backup.dump):
             yield partial(loader.write_chunk, chunk), len(chunk)
+
+    async def iterate_scans(self, rows: AccountRows) -> AsyncIterator[Callable[[], None]]:
+        """Yield the blocking calls that find the rows of some accounts."""
+        async for chunk in self.repository.iterate_chunks(self.backup.dump):
+            yield partial(rows.scan_chunk, chunk)
 
 
 @attrs.define
@@ -173,7 +183,7 @@ class JournalState:
             except SealingKeyMissing as error:
                 raise SealingKeyMissing(f"{error}: the journal needs that key in `storage.sealing.keys`") from None
         if self.version > load_deltas()[-1].version:
-            raise BackupFailed("the journal was written by a newer version of sora: install that version first")
+            raise JournalTooNew("the journal was written by a newer version of sora, and only that one can read it")
         self._secret_key = await find_secret_key(
             self._reader.objects, self.header.secret_key, salt_keys=self._salt_keys, operator_keys=self._operator_keys
         )
@@ -202,12 +212,28 @@ class JournalState:
     async def iterate_steps(self, loader: DumpLoader) -> AsyncIterator[tuple[Callable[[], None], int]]:
         """Yield the blocking calls that load the rows, each with its octets. Raises `JournalDamaged`."""
         yield partial(loader.begin_replay, self.header, self._secret_key), 0
-        reader = attrs.evolve(self._reader, secret_key=self._secret_key)
-        async for header, blocks in reader.iterate_entries(
-            [self.point.base.key, *(one.key for one in self.point.segments)]
-        ):
+        async for header, blocks in self._iterate_entries():
             yield partial(loader.write_blocks, header, blocks), sum(len(block.data) for block in blocks)
         yield partial(loader.finish_replay, self.point), 0
+
+    async def iterate_scans(self, rows: AccountRows) -> AsyncIterator[Callable[[], None]]:
+        """Yield the blocking calls that find the rows of some accounts. Raises `JournalDamaged`."""
+        async for _, blocks in self._iterate_entries():
+            yield partial(rows.scan_blocks, self.header.columns, blocks)
+
+    async def verify_objects(self) -> None:
+        """Read all objects of the point. Raises as `open`."""
+        while True:
+            try:
+                async for _ in self._iterate_entries():
+                    pass
+                return
+            except JournalDamaged as error:
+                await self.choose_point(error)
+
+    def _iterate_entries(self) -> AsyncIterator[tuple[JournalHeader, list[JournalBlock]]]:
+        reader = attrs.evolve(self._reader, secret_key=self._secret_key)
+        return reader.iterate_entries([self.point.base.key, *(one.key for one in self.point.segments)])
 
 
 SavedState = ReadableBackup | JournalState
@@ -218,21 +244,46 @@ def format_moment(seconds: float) -> str:
     return f"{datetime.fromtimestamp(math.ceil(seconds), UTC):%Y-%m-%dT%H:%M:%S}"
 
 
-async def load_state(
-    source: SavedState, database: DatabaseSettings, reactor: Reactor, show: Show, purpose: LoadPurpose
-) -> None:
-    """Replace the tables of a database by those of a saved state. Raises `BackupFailed`; it is then unchanged."""
-    pool = reactor.getThreadPool()
+async def _find_account_rows(source: SavedState, rows: AccountRows, reactor: Reactor) -> None:
     while True:
-        loader, size = await aio.run_in_thread(reactor, pool, DumpLoader, database), 0
+        rows.begin_scan()
+        async for scan in source.iterate_scans(rows):
+            await aio.run_in_thread(reactor, reactor.getThreadPool(), scan)
+        if rows.is_complete:
+            return
+
+
+async def load_state(
+    source: SavedState,
+    database: DatabaseSettings,
+    reactor: Reactor,
+    show: Show,
+    purpose: LoadPurpose,
+    *,
+    only: AccountRows | None = None,
+    keeps_later_accounts: bool = True,
+) -> list[str]:
+    """Replace the tables of a database by those of a saved state. Raises `BackupFailed`; it is then unchanged.
+
+    A dry run returns the warnings, which other runs keep in the database. For the options, see `DumpLoader`.
+    """
+    pool = reactor.getThreadPool()
+    open_loader = partial(DumpLoader, database, only, keeps_later_accounts=keeps_later_accounts)
+    while True:
+        loader = await aio.run_in_thread(reactor, pool, open_loader)
+        size = 0
         try:
+            if only is not None:
+                await _find_account_rows(source, only, reactor)
             await aio.run_in_thread(reactor, pool, loader.create_tables, source.version)
             async for step, octets in source.iterate_steps(loader):
                 await aio.run_in_thread(reactor, pool, step)
                 size += octets
                 show("octets of the database", size)
+            if purpose is LoadPurpose.DRY_RUN:
+                return await aio.run_in_thread(reactor, pool, loader.preview_warnings)
             await aio.run_in_thread(reactor, pool, loader.commit, source.moment, purpose)
-            return
+            return []
         except JournalDamaged as error:
             if not isinstance(source, JournalState):
                 raise

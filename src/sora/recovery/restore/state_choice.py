@@ -26,13 +26,14 @@ from sora.recovery.restore.host import RestoreHost
 from sora.recovery.restore.saved_states import (
     JournalIncomplete,
     JournalState,
+    JournalTooNew,
     ReadableBackup,
     SavedState,
     format_moment,
 )
 from sora.recovery.restore.take_over import GIVING_UP_ADVICE
 from sora.storage.interfaces.objects import ObjectStore
-from sora.storage.postgres.schema.migrate import load_deltas
+from sora.storage.postgres.schema.migrate import WAY_BACK, load_deltas
 from sora.storage.seal import SealingKeyMissing
 
 T = TypeVar("T")
@@ -106,7 +107,7 @@ async def choose_backup(repository: BackupRepository, at: datetime | None, now: 
                 f"backup {passed[0]}: {failures[passed[0]]}. Correct that, or go back further with --at {backup.name}"
             )
         if facts.version > load_deltas()[-1].version:
-            raise BackupFailed("the backup was made by a newer version of sora: install that version first")
+            raise BackupFailed(f"the backup was made by a newer version of sora: install that version. Or, {WAY_BACK}")
         later = {name: reason for name, reason in sorted(failures.items()) if name > backup.name}
         others = {one.name: one.reason for one in listing.unreadable if one.name not in later}
         return ChosenBackup(ReadableBackup(repository, backup, facts), _explain(later), _explain(others) + misdated)
@@ -232,6 +233,10 @@ class StateChoice:
         except JournalIncomplete as error:
             self._chosen.give_up_copy(error, point.moment)
             return None
+        except JournalTooNew:
+            if not self._gives_up_damage:
+                raise
+            return None
         except SealingKeyMissing as error:
             raise _explain_missing_key(error) from None
         state.is_copy = True
@@ -254,7 +259,7 @@ class StateChoice:
             return None
         try:
             return await self.open_last_point(objects, listing)
-        except JournalIncomplete:
+        except (JournalIncomplete, JournalTooNew):
             # The first journal after an upgrade replaces the catalogue only when it has a base.
             is_first = listing.find_last_point() is None and bool(await list_catalogue_names(objects))
             if backup is None or not (self._gives_up_damage or is_first):

@@ -5,8 +5,9 @@ Every restore and every import ends here. First each state in the object store t
 is here, or when the operator gives it up. So an interrupted or incomplete run loses nothing, and can be repeated.
 """
 
+import json
 import tempfile
-from collections.abc import AsyncIterator, Container
+from collections.abc import AsyncIterator, Awaitable, Callable, Container
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from enum import Enum, auto
 from pathlib import Path
@@ -31,7 +32,8 @@ from sora.recovery.journal.secret_keys import list_operator_keys
 from sora.recovery.journal.writer import JournalWriter
 from sora.recovery.restore.host import RestoreHost
 from sora.recovery.restore.merge import MergeSource, StateMerge
-from sora.recovery.restore.saved_states import JournalIncomplete, JournalState
+from sora.recovery.restore.queue_merge import QueueMerge, StateRelation, describe_held_messages, hold_queue
+from sora.recovery.restore.saved_states import JournalIncomplete, JournalState, JournalTooNew
 from sora.recovery.restore.temporary_database import NoTemporaryServer, open_scratch_store
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.journal import JournalRecord
@@ -47,14 +49,27 @@ REBUILD: Final = "rebuild"
 LATER_CHANGES: Final = (
     "later flags, moves, deletions and names of mailboxes",
     "later changes of settings, passwords, rights, scripts and contacts",
-    "later mail that was deleted again, or that waited to be sent",
+    "later mail that was deleted again",
     "rights and groups of later accounts",
 )
 GIVING_UP_ADVICE: Final = (
     "To go on without what is lost for good, add `--accept-missing-parts` to `import-s3`, or `--without-later-mail` to"
     " `restore`"
 )
+OTHER_WRITER: Final = (
+    "a server with another database is using this object store, and the two would delete each other's mail."
+    " Stop that server first, or try the restore safely with `sora-admin restore --rehearse`"
+)
+_NO_QUEUE: Final = "later mail that waited to be sent"
 _NO_ADDRESSES: Final = "later changes of addresses: repeat them before you let mail in"
+# The `KnownUids` of a moment. A transaction that began shortly before it may have committed after it.
+_READ_SHARED_UIDS: Final = """
+SELECT coalesce(json_object_agg(permanent_id, (
+           SELECT coalesce(json_object_agg(uid_validity || ' ' || b.id, coalesce(
+                      (SELECT min(uid) FROM messages WHERE mailbox_id = b.id AND save_date > until), uid_next) - 1
+                  ), '{}') FROM mailboxes AS b WHERE account_id = a.id)), '{}')::text
+  FROM accounts AS a, (SELECT to_timestamp(%(moment)s - 60) AS until) AS shared WHERE created_at < until
+"""
 
 
 class LaterMail(Enum):
@@ -69,8 +84,24 @@ class LaterMail(Enum):
     DECLINED = auto()
 
 
+@attrs.frozen
+class SideBranch:
+    """Says that the states in the object store do not follow the loaded one, but have parted from its past."""
+
+    parted_at: float
+    on_merged: Callable[[], Awaitable[None]]
+
+
 async def require_no_writer(host: RestoreHost, objects: ObjectStore) -> None:
     """Raise `BackupFailed` if a server gives signs of life in an object store."""
+    if await is_store_in_use(host, objects):
+        raise BackupFailed(OTHER_WRITER)
+    # A repetition of the command need not watch again.
+    await signs.mark_writer_stopped(objects)
+
+
+async def is_store_in_use(host: RestoreHost, objects: ObjectStore) -> bool:
+    """Return whether a server gives signs of life in an object store."""
 
     def tell(seconds: float) -> None:
         host.tell(f"a server of this object store runs, or has not stopped cleanly: watching for {seconds:.0f} s")
@@ -79,15 +110,9 @@ async def require_no_writer(host: RestoreHost, objects: ObjectStore) -> None:
         is_alive = await signs.is_writer_alive(objects, host.reactor, tell)
     except SealingKeyMissing as error:
         raise SealingKeyMissing(f"{error}: the journal needs that key in `storage.sealing.keys`") from None
-    if is_alive:
-        raise BackupFailed(
-            "a server with another database is using this object store, and the two would delete each other's mail."
-            " Stop that server first, or try the restore safely with `sora-admin restore --rehearse`"
-        )
     if not (await signs.read_newest_sign(objects)).number and await list_catalogue_names(objects):
         host.tell("servers of earlier releases give no sign of life: if one still uses this object store, stop it now")
-    # A repetition of the command need not watch again.
-    await signs.mark_writer_stopped(objects)
+    return is_alive
 
 
 def open_writer(host: RestoreHost, site: RebuildSite) -> JournalWriter:
@@ -115,6 +140,9 @@ class TakeOver:
         self._later_mail = later_mail
         self._listing: JournalListing
         self._is_new = False
+        self._is_loaded = False
+        self._relations: dict[str, StateRelation] = {}
+        """The states whose outgoing queues are merged. That happens only before the database sends mail again."""
         self.total = RebuildTotals(not_restored=[])
         self.has_merged = False
         """Whether a later state was searched for further mail and accounts."""
@@ -122,6 +150,7 @@ class TakeOver:
         """What is not restored, although a merge usually brings it."""
         self.bodies: PackStore = site.objects
         """Has the bodies of the later mail."""
+        self.branch: SideBranch | None = None
 
     async def run(self, record: JournalRecord, *, is_waiting: bool) -> RebuildTotals:
         """Merge all unmerged states. `is_waiting`: the database is not the writer yet, and no other one is in use."""
@@ -137,6 +166,8 @@ class TakeOver:
             found = await self._find_other_states(record, loaded_moment)
             states = {state.source: state for state in found} | states
             if is_real:
+                self._is_loaded = loaded_moment is not None
+                self._relations = {one.source: self._find_relation(record, one) for one in found}
                 await journal.begin_restore()
                 for state in found:
                     await journal.save_unmerged_state(states[state.source])
@@ -148,6 +179,10 @@ class TakeOver:
             for further in await self._merge_state(state, states):
                 waiting.append(states.setdefault(further.source, further))
             has_merged_catalogue |= state.source == CATALOGUE
+        if self._relations:
+            self.total.notices += await describe_held_messages(self._site.store)
+        if self.branch is not None:
+            await self.branch.on_merged()
         if is_real:
             await self.begin_timeline(is_waiting=is_waiting, moment=loaded_moment, ends_catalogue=has_merged_catalogue)
         self.total.not_restored = [*(LATER_CHANGES if self.has_merged else ()), *self.surprises]
@@ -187,11 +222,25 @@ class TakeOver:
             await self.begin_timeline(is_waiting=is_waiting, moment=None, ends_catalogue=True)
         return total
 
+    def _is_ancestor(self, record: JournalRecord) -> bool:
+        """Return whether a chain of segments leads from the database to the newest one."""
+        if (head := self._listing.head) is None:
+            return False
+        own = {record.position, *record.attempts}
+        return any(str(one.position) in own for one in self._listing.iterate_back(head.position))
+
+    def _find_relation(self, record: JournalRecord, state: UnmergedState) -> StateRelation:
+        if state.is_reviewed:
+            return StateRelation.OLD_COPY
+        if self._is_ancestor(record):
+            return StateRelation.SUCCESSOR
+        return StateRelation.LATER if self._is_loaded or self._is_new else StateRelation.PARTED
+
     async def _find_other_states(self, record: JournalRecord, loaded_moment: float | None) -> list[UnmergedState]:
         """Return the states that a database which is not the writer does not descend from."""
         listing, head, own = self._listing, self._listing.head, {record.position, *record.attempts}
         is_loaded = loaded_moment is not None
-        is_ancestor = head is not None and any(str(one.position) in own for one in listing.iterate_back(head.position))
+        is_ancestor = self._is_ancestor(record)
         known = await self._journal.read_known_uids(is_recorded=is_loaded) if is_loaded or is_ancestor else {}
         states = [UnmergedState(str(one), is_reviewed=True) for one in listing.list_saved_copies()]
         if listing.find_last_point() is None and await list_catalogue_names(self._site.objects):
@@ -201,6 +250,9 @@ class TakeOver:
             states.append(UnmergedState(CATALOGUE, known))
         if head is None or str(head.position) in own:
             return states
+        if self.branch is not None:
+            # Both histories have used the same UIDs, and the addresses of the loaded one count.
+            return [UnmergedState(str(head.position), is_reviewed=True), *states]
         own_number = 0 if record.position is None else JournalPosition.parse(record.position).number
         if loaded_moment is not None and head.position.number <= own_number and head.moment <= loaded_moment:
             # The object store is an older copy than the backup.
@@ -219,8 +271,10 @@ class TakeOver:
         further: list[UnmergedState] = []
         merged: KnownUids = {}
         is_done = False
+        relation = self._relations.get(state.source)
+        is_later = relation not in (None, StateRelation.OLD_COPY)
         try:
-            if wants_mail or not state.is_reviewed:
+            if wants_mail or is_later or not state.is_reviewed:
                 async with self._open_source(state) as source:
                     merge = StateMerge(self._host, self._site, source, options, self.total)
                     further = [
@@ -231,9 +285,14 @@ class TakeOver:
                     await self._review_state(merge, state, further, is_declined=is_declined)
                     is_done = wants_mail and await merge.merge_mail()
                     merged = merge.merged_uids
+                    if relation is not None and not source.is_from_catalogue:
+                        queue = QueueMerge(self._site, source, relation, self.total.notices)
+                        await queue.merge_queue(is_loaded=self._is_loaded, adds_messages=not is_declined)
                     self.has_merged = True
-        except (JournalIncomplete, NoTemporaryServer, SealingKeyMissing) as error:
+        except (JournalIncomplete, JournalTooNew, NoTemporaryServer, SealingKeyMissing) as error:
             is_done = self._pass_over(state, error, is_declined=is_declined)
+            if is_later:
+                await hold_queue(self._site.store)
         if options.dry_run:
             return further
         if is_done:
@@ -251,6 +310,8 @@ class TakeOver:
             return
         for one in further:
             await self._journal.save_unmerged_state(one)
+        if self.branch is not None:
+            await merge.skip_later_uids()
         if not state.is_reviewed:
             if self._is_new:
                 await merge.adopt_early_accounts()
@@ -267,7 +328,7 @@ class TakeOver:
                 f" {GIVING_UP_ADVICE}"
             ) from None
         if not state.is_reviewed:
-            self.surprises = [_NO_ADDRESSES]
+            self.surprises = [_NO_ADDRESSES, _NO_QUEUE]
         if gives_up or is_declined:
             self.total.notices.append(f"later mail cannot be read: {error}")
         else:
@@ -307,6 +368,9 @@ class TakeOver:
             bodies = stack.enter_context(
                 closing(CachedBodyReader(store.bodies, objects, None, clock=host.reactor, memory_max=0))
             )
+            if self.branch is not None and state.source in self._relations:
+                [(shared,)] = await store.database.fetch(_READ_SHARED_UIDS, {"moment": self.branch.parted_at})
+                known = json.loads(shared) | state.known
             moment = host.reactor.seconds() if saved is None else saved.point.moment
             yield MergeSource(
                 store=store, bodies=bodies, moment=moment, known=known, is_from_catalogue=is_from_catalogue

@@ -13,6 +13,7 @@ from sora.core.errors import ConfigurationInvalid
 from sora.embedded import home as homes
 from sora.embedded.postgres import EmbeddedPostgres
 from sora.recovery.errors import BackupFailed
+from sora.recovery.restore.account_rows import AccountRows
 from sora.recovery.restore.database_load import LoadPurpose
 from sora.recovery.restore.saved_states import SavedState, Show, load_state
 from sora.storage.postgres.connection.settings import DatabaseSettings
@@ -27,13 +28,8 @@ class NoTemporaryServer(BackupFailed):
 
 
 @asynccontextmanager
-async def open_scratch_store(
-    source: SavedState | None, section: EmbeddedSection, reactor: Reactor, show: Show, *, with_moved: bool = False
-) -> AsyncIterator[tuple[PostgresStore, DatabaseSettings]]:
-    """Yield a temporary database with a saved state, or an empty one. The server is removed at the end of the context.
-
-    `with_moved`: it also serves the accounts that had left for another cell, as they were then.
-    """
+async def run_scratch_server(section: EmbeddedSection, reactor: Reactor) -> AsyncIterator[DatabaseSettings]:
+    """Yield the empty database of a server that is removed at the end of the context. Raises `NoTemporaryServer`."""
     directory = Path(tempfile.mkdtemp(prefix="sora-restore-"))
     # The server may run as another user, who must be able to pass this directory. Its data is in a private directory
     # below.
@@ -50,23 +46,37 @@ async def open_scratch_store(
             connection = await server.start()
         except ConfigurationInvalid as error:
             raise NoTemporaryServer(f"a temporary PostgreSQL server is needed, and does not start: {error}") from None
-        settings = DatabaseSettings(
-            socket_dir=connection["socket_dir"], user=connection["user"], name=connection["dbname"]
-        )
-        if source is not None:
-            await load_state(source, settings, reactor, show, LoadPurpose.READING)
-        await migrate_database(settings, reactor)
-        store = PostgresStore(settings, reactor)
-        try:
-            await store.start()
-            if with_moved:
-                await store.database.change(_FORGET_DEPARTURES, mailboxes=())
-            yield store, settings
-        finally:
-            await store.stop()
+        yield DatabaseSettings(socket_dir=connection["socket_dir"], user=connection["user"], name=connection["dbname"])
     finally:
         await server.stop()
         home = homes.find_home(directory)
         for path in (home, directory):
             if path is not None:
                 shutil.rmtree(path, ignore_errors=True)
+
+
+@asynccontextmanager
+async def open_scratch_store(
+    source: SavedState | None,
+    section: EmbeddedSection,
+    reactor: Reactor,
+    show: Show,
+    *,
+    only: AccountRows | None = None,
+) -> AsyncIterator[tuple[PostgresStore, DatabaseSettings]]:
+    """Yield a temporary database with a saved state, or one with empty tables.
+
+    `only`: it has only the mail of these accounts, and serves them even if they had left for another cell.
+    """
+    async with run_scratch_server(section, reactor) as settings:
+        if source is not None:
+            await load_state(source, settings, reactor, show, LoadPurpose.READING, only=only)
+        await migrate_database(settings, reactor)
+        store = PostgresStore(settings, reactor)
+        try:
+            await store.start()
+            if only is not None:
+                await store.database.change(_FORGET_DEPARTURES, mailboxes=())
+            yield store, settings
+        finally:
+            await store.stop()

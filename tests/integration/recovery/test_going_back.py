@@ -1,0 +1,182 @@
+"""Going back: its dry run, its warnings, the outgoing queue, teams, an upgrade, and the rows of one account."""
+
+from datetime import datetime
+from typing import Any
+from unittest import mock
+
+from twisted.internet import reactor
+
+from sora.core.account_states import AccountKind
+from sora.core.ids import AccountId
+from sora.recovery.errors import BackupFailed
+from sora.recovery.journal import snapshots
+from sora.recovery.restore.account_rows import AccountRows
+from sora.recovery.restore.database_load import LoadPurpose
+from sora.recovery.restore.saved_states import load_state
+from sora.recovery.restore.state_choice import StateChoice, choose_backup
+from sora.recovery.restore.take_over import TakeOver
+from sora.recovery.states import DatabaseState
+from sora.storage.interfaces.outbox import DsnOptions, NewOutgoing, OutgoingReason
+from sora.storage.interfaces.submissions import NewSubmission
+from sora.storage.postgres.schema.migrate import SchemaDelta, find_newest_version
+from tests.integration.database import server
+from tests.integration.recovery.installation import ANN, BOB, NOBODY, InstallationCase, run_in_host
+from tests.long import long_test
+
+TEAM = "team@example.org"
+QUEUE = "SELECT split_part(recipient, '@', 1), failed_at IS NULL FROM outbox ORDER BY 1"
+
+
+@long_test
+class GoingBackTests(InstallationCase):
+    settings = ""
+
+    async def send_later(self, name: str, account: AccountId) -> int:
+        """Schedule the newest message for a recipient, and return the id of the submission."""
+        [(email, thread, body)] = self.sql("SELECT email_id, thread_id, body_id FROM messages ORDER BY 1 DESC LIMIT 1")
+        submission = NewSubmission(
+            account=account,
+            identity="i",
+            email=email,
+            thread=thread,
+            envelope="{}",
+            sender=ANN,
+            recipients=[(f"{name}@example.net", DsnOptions())],
+            head=b"To: x\r\n",
+            skip=3,
+            body=body,
+            delay=3_600,
+            actor=NOBODY,
+        )
+        await self.store.submissions.submit(submission, hourly_max=100)
+        return self.sql("SELECT max(id) FROM submissions")[0][0]
+
+    async def queue_redirect(self, name: str) -> None:
+        recipient = f"{name}@example.net"
+        new = NewOutgoing(account=self.ann, reason=OutgoingReason.REDIRECT, sender=ANN, recipient=recipient, head=b"x")
+        await self.store.outbox.add([new])
+
+    async def change_queue(self) -> tuple[datetime, int]:
+        """Return a moment after which messages leave, are cancelled and are queued, and the last submission."""
+        await self.send_later("sent", self.ann)
+        await self.queue_redirect("sent")
+        await self.queue_redirect("waiting")
+        cancelled = await self.send_later("cancelled", self.ann)
+        moment = await self.write_journal()
+        await self.store.submissions.cancel(self.ann, cancelled)
+        await self.store.outbox.record_sent(
+            [id for (id,) in self.sql("SELECT id FROM outbox WHERE recipient ~ 'sent'")]
+        )
+        bob = await self.create_account(BOB)
+        await self.deliver("scheduled", to=BOB)
+        return moment, await self.send_later("later", bob)
+
+    async def test_queue_is_that_of_the_latest_state_also_after_an_interruption(self) -> None:
+        moment, later = await self.change_queue()
+        details = "SELECT recipient, next_at, skip, head::text FROM outbox ORDER BY 1"
+        before = self.sql(details)
+        with (
+            mock.patch.object(TakeOver, "begin_timeline", side_effect=InterruptedError),
+            self.assertRaises(InterruptedError),
+        ):
+            await self.restore(at=moment, replace=True)
+        await self.restore(at=moment)
+        self.assertEqual(self.sql(QUEUE), [("later", True), ("waiting", True)])
+        self.assertEqual(self.sql(details), before)
+        statuses = self.sql("SELECT status FROM submissions JOIN messages USING (email_id) ORDER BY id")
+        self.assertEqual(statuses, [("final",), ("canceled",), ("pending",)])
+        self.assertTrue(await self.store.submissions.cancel((await self.store.accounts.read_account(BOB)).id, later))
+
+    async def test_declined_message_is_named_and_one_in_doubt_is_held(self) -> None:
+        moment, _ = await self.change_queue()
+        # A new timeline breaks the chain of segments.
+        await self.store.journal.skip_numbers(0)
+        warnings = "\n".join((await self.restore(at=moment, replace=True, with_later_mail=False)).warnings)
+        self.assertEqual(self.sql(QUEUE), [("sent", False), ("waiting", True)])
+        self.assertIn("<sent@example.net> is held", warnings)
+        self.assertIn("<later@example.net> waited to leave, and is not sent", warnings)
+        self.assertIn(f"removed from accounts: {BOB}", warnings)
+
+    async def create_team(self, member: str) -> AccountId:
+        team = await self.create_account(TEAM, None)
+        await self.store.accounts.set_kind(team, AccountKind.TEAM)
+        await self.store.sending_rights.grant_right(team, member, as_member=True)
+        return team
+
+    async def test_later_mail_of_a_team_is_in_one_mailbox_that_the_removed_member_cannot_read(self) -> None:
+        group = "$staff@example.org"
+        await self.create_account(BOB)
+        await self.store.grants.create_group(group)
+        for member in (ANN, BOB):
+            await self.store.grants.set_group_membership(group, member, member=True)
+        await self.create_team(group)
+        moment = await self.write_journal()
+        await self.store.grants.set_group_membership(group, BOB, member=False)
+        await self.deliver("later", to=TEAM)
+        await self.restore(at=moment, replace=True)
+        self.assert_mail("ann inbox old", "team inbox (later) later")
+        entries = await self.store.grants.read_acl_entries((await self.find_mailbox("INBOX (later)", TEAM)).id)
+        self.assertEqual([entry.identifier for entry in entries], [ANN])
+
+    async def test_dry_run_names_the_steps_and_what_vanishes_and_changes_nothing(self) -> None:
+        await self.back_up()
+        await self.create_team(ANN)
+        await self.expunge("old")
+        self.sql("INSERT INTO alias_domains VALUES ('example.net', 'example.org')")
+        await self.disconnect()
+        objects = await self.read_objects()
+        said = await self.run_command("restore", "--replace", "--dry-run", "--from", str(self.directory / "backup"))
+        self.assertIn("would replace the database by backup", said)
+        self.assertIn("removed from alias domains: example.net", said)
+        self.assertIn(f"removed from sending rights: {TEAM}, {ANN}", said)
+        self.assertIn(f"{ANN} has deleted or moved messages back", said)
+        self.assertNotIn("removed from accounts", said)
+        self.assertEqual(await self.read_objects(), objects)
+        self.assert_mail()
+
+    async def test_damaged_later_state_is_refused_before_the_loading(self) -> None:
+        moment = await self.write_journal()
+        await self.deliver("later")
+        await self.write_journal()
+        await self.stored.put((await self.list_journal()).head.key, b"damaged")
+        await self.lose_database()
+        with self.assertRaisesRegex(BackupFailed, "nothing was changed.*is damaged"):
+            await self.restore(at=moment)
+        self.assert_mail()
+
+    async def test_backup_undoes_an_upgrade_only_without_later_mail(self) -> None:
+        await self.queue_redirect("waiting")
+        await self.back_up()
+        newer = SchemaDelta(find_newest_version() + 1, 1, "")
+        self.sql("INSERT INTO schema_version VALUES (%s, 1)", (newer.version,))
+        await self.deliver("upgraded")
+        with mock.patch.object(snapshots, "load_deltas", lambda: [newer]):
+            await self.write_journal()
+        with self.assertRaisesRegex(BackupFailed, "newer version.*--without-later-mail"):
+            await self.restore(replace=True)
+        self.assert_mail("ann inbox old", "ann inbox upgraded")
+        await self.restore(replace=True, with_later_mail=False)
+        self.assert_mail("ann inbox old")
+        self.assertEqual(self.sql(QUEUE), [("waiting", False)])
+        await self.assert_state(DatabaseState.WRITER)
+
+    async def test_only_the_mail_of_the_named_account_is_loaded_from_the_journal_and_from_a_backup(self) -> None:
+        await self.create_account(BOB)
+        await self.deliver("other", to=BOB)
+        await self.deliver("later")
+        # Only a segment has this address, and the base has mail of its account.
+        await self.store.accounts.add_alias(self.ann, TEAM)
+        await self.write_journal()
+        await self.back_up()
+        copy = self.create_database()
+
+        async def load_both(host: Any, _: object) -> None:
+            point = await StateChoice(host, None, None).choose_state(self.objects)
+            for state in (point, (await choose_backup(self.repository, None)).source):
+                only = AccountRows([TEAM])
+                await load_state(state, server().settings(copy), reactor, host.show, LoadPurpose.READING, only=only)
+                query = "SELECT lower(subject), uid FROM bodies FULL JOIN messages ON body_id = id ORDER BY 2"
+                expected = [row for row in self.sql(query) if row[0] != "other"]
+                self.assertEqual(server().execute(copy, query), expected)
+
+        await run_in_host(self.configuration, load_both)
