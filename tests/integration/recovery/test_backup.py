@@ -33,7 +33,7 @@ from sora.recovery.backup.database_dump import DumpReader
 from sora.recovery.backup.repository import Backup, BackupRepository
 from sora.recovery.database import connect_to_database
 from sora.recovery.errors import BackupFailed
-from sora.recovery.restore import temporary_database, whole_database
+from sora.recovery.restore import survey, temporary_database
 from sora.recovery.restore.from_backup import BackupCheckResult, BackupRestoreResult, RestoreRun
 from sora.recovery.restore.plan import RestoreWishes
 from sora.recovery.restore.state_choice import ChosenBackup, choose_backup
@@ -357,7 +357,7 @@ class BackupTests(BackupCase):
         restored = await self.open_store(name)
         await restored.messages.insert([new_message(self.inbox)])
         with (
-            mock.patch.object(whole_database, "_UNUSED_CHECKS", 2),
+            mock.patch.object(survey, "_UNUSED_CHECKS", 2),
             self.assertRaisesRegex(BackupFailed, "stop every sora server"),
         ):
             await self.restore(repository, backup, name, replace=True)

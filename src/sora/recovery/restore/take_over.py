@@ -273,8 +273,9 @@ class TakeOver:
         is_done = False
         relation = self._relations.get(state.source)
         is_later = relation not in (None, StateRelation.OLD_COPY)
+        wants_queue = is_later or (relation is not None and not is_declined)
         try:
-            if wants_mail or is_later or not state.is_reviewed:
+            if wants_mail or wants_queue or not state.is_reviewed:
                 async with self._open_source(state) as source:
                     merge = StateMerge(self._host, self._site, source, options, self.total)
                     further = [
