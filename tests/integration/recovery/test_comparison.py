@@ -10,13 +10,12 @@ from twisted.internet.defer import fail
 from twisted.logger import capturedLogs
 
 from sora.core.errors import ObjectStoreUnavailable, Temporary
-from sora.recovery import comparison
 from sora.recovery.backup.create import BackupRun, BackupSource
 from sora.recovery.backup.ownership import claim_place, identify_store
 from sora.recovery.backup.place_check import PlaceCheck
-from sora.recovery.comparison import HistoryComparison, compare_with_place, compare_with_store
 from sora.recovery.errors import BackupFailed
-from sora.recovery.journal import content, names, signs
+from sora.recovery.journal import comparison, content, names, signs
+from sora.recovery.journal.comparison import HistoryComparison, compare_with_place, compare_with_store
 from sora.recovery.states import DatabaseState, explain_state
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.objects import ArchivedObject

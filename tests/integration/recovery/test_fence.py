@@ -18,11 +18,11 @@ from sora.core.errors import AddressPassesOn, ConfigurationInvalid, NothingKept,
 from sora.core.rights import RightsEdit, parse_rights
 from sora.jobs.collect import Collector
 from sora.mail.address_directory import provide_account
-from sora.recovery.comparison import JournalMissing
 from sora.recovery.errors import BackupFailed
 from sora.recovery.journal import fail_over, names
 from sora.recovery.journal import watch as watch_module
 from sora.recovery.journal.catch_up import JournalCatchUp
+from sora.recovery.journal.comparison import JournalMissing
 from sora.recovery.journal.content import BlockKind
 from sora.recovery.journal.writer import NotTheWriter
 from sora.recovery.restore.state_choice import LATEST

@@ -12,10 +12,11 @@ from sora.admin.backup.command_host import CommandHost
 from sora.core.errors import ObjectStoreUnavailable, StorageFull, Temporary
 from sora.recovery.backup import expiry, follower
 from sora.recovery.backup.follower import BackupFollower
-from sora.recovery.backup.ownership import claim_place, read_claim
+from sora.recovery.backup.ownership import claim_place
 from sora.recovery.backup.place_check import FollowedPlace
 from sora.recovery.errors import BackupFailed
 from sora.recovery.journal import content
+from sora.recovery.journal.claims import read_claim
 from sora.recovery.journal.listing import JournalListing, list_journal
 from sora.recovery.journal.names import OWNER_KEY
 from sora.recovery.restore import place_handover

@@ -4,8 +4,8 @@ from typing import Any
 
 import attrs
 
-from sora.recovery.comparison import HistoryRelation
 from sora.recovery.errors import BackupFailed
+from sora.recovery.journal.comparison import HistoryRelation
 from sora.recovery.restore.plan import (
     RestorePlan,
     RestoreSituation,

@@ -32,9 +32,9 @@ from sora.recovery.backup.inventory import DumpFacts, ObjectInventory, read_dump
 from sora.recovery.backup.journal_check import JournalCheck
 from sora.recovery.backup.ownership import claim_place, identify_store
 from sora.recovery.backup.repository import Backup, BackupListing, BackupRepository, ListingCursor, read_chunk
-from sora.recovery.comparison import SAME, compare_with_place
 from sora.recovery.database import read_facts, read_history
 from sora.recovery.errors import BackupFailed
+from sora.recovery.journal.comparison import SAME, compare_with_place
 from sora.recovery.journal.signs import WriterSigns, is_writer_alive
 from sora.storage.held_lease import hold_lease
 from sora.storage.interfaces.leases import LeaseLost, LeaseStore

@@ -20,8 +20,14 @@ from sora.aio import Reactor
 from sora.core.errors import ObjectStoreUnavailable, SoraError
 from sora.recovery.backup.ownership import supply_claims
 from sora.recovery.backup.repository import BackupRepository
-from sora.recovery.comparison import PLACE_IS_IN_USE, PLACE_IS_TAKEN, SAME, HistoryComparison, compare_with_place
 from sora.recovery.errors import BackupFailed
+from sora.recovery.journal.comparison import (
+    PLACE_IS_IN_USE,
+    PLACE_IS_TAKEN,
+    SAME,
+    HistoryComparison,
+    compare_with_place,
+)
 from sora.recovery.journal.names import JournalPosition
 from sora.recovery.journal.signs import WriterSigns, is_writer_alive
 from sora.storage.interfaces.objects import ObjectStore

@@ -12,15 +12,15 @@ from twisted.logger import Logger
 from sora import aio
 from sora.aio import Reactor
 from sora.core.errors import Corrupt
-from sora.recovery.comparison import (
+from sora.recovery.database import disconnect_servers, pin_primary
+from sora.recovery.journal.catch_up import HistoriesParted, JournalCatchUp
+from sora.recovery.journal.comparison import (
     STORE_IS_AHEAD,
     STORE_IS_IN_USE,
     HistoryRelation,
     compare_with_store,
     find_first_number,
 )
-from sora.recovery.database import disconnect_servers, pin_primary
-from sora.recovery.journal.catch_up import HistoriesParted, JournalCatchUp
 from sora.recovery.journal.fence import JournalFence
 from sora.recovery.journal.listing import list_journal
 from sora.recovery.journal.names import SegmentName

@@ -10,7 +10,12 @@ from contextlib import suppress
 import attrs
 
 from sora.core.errors import ObjectStoreUnavailable, Temporary
-from sora.recovery.comparison import STORE_HAS_LOST_SEGMENTS, compare_with_store, find_first_number, is_own_segment
+from sora.recovery.journal.comparison import (
+    STORE_HAS_LOST_SEGMENTS,
+    compare_with_store,
+    find_first_number,
+    is_own_segment,
+)
 from sora.recovery.journal.listing import list_segment_page
 from sora.recovery.journal.names import JournalPosition, SegmentName
 from sora.recovery.states import DatabaseState, find_state

@@ -6,7 +6,7 @@
     journal/keys/ID-WRAPPER                  the key of the secret rows, encrypted with a key of the operator
     journal/signs/COUNTDOWN_PERIOD           a sign of life of the writer (`signs.py`)
     journal/alive                            the sign of life of the previous release
-    journal/owner                            the claim to a place of backups (`backup/ownership.py`)
+    journal/owner                            the claim to a place of backups (`claims.py`)
     journal/claims/NUMBER                    a later claim, if the store refuses to overwrite that one
 
 Numbers rise across all timelines. Each has a slash before its last three digits, so that directories stay small.

@@ -11,8 +11,8 @@ from twisted.internet.threads import blockingCallFromThread
 from sora import aio
 from sora.aio import Reactor
 from sora.core.errors import Busy, DatabaseUnavailable, Temporary
-from sora.recovery.comparison import SegmentNotListed, find_first_number
 from sora.recovery.database import pin_primary
+from sora.recovery.journal.comparison import SegmentNotListed, find_first_number
 from sora.recovery.journal.fence import JournalFence
 from sora.recovery.journal.listing import list_segment_page
 from sora.recovery.journal.names import JournalPosition, SegmentName

@@ -12,9 +12,9 @@ from sora.recovery.backup.create import run_alone
 from sora.recovery.catalogue.bodies import find_recovery_mailbox
 from sora.recovery.catalogue.formats import find_hash
 from sora.recovery.catalogue.remains import list_catalogue_names
-from sora.recovery.comparison import JournalMissing
 from sora.recovery.errors import BackupFailed
 from sora.recovery.import_report import RebuildOptions, RebuildSite, RebuildTotals, raise_unavailable
+from sora.recovery.journal.comparison import JournalMissing
 from sora.recovery.journal.fence import JournalFence
 from sora.recovery.journal.listing import JournalListing, list_journal
 from sora.recovery.restore.host import RestoreHost

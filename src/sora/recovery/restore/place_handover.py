@@ -6,7 +6,7 @@ import attrs
 
 from sora.core.errors import Corrupt, SoraError
 from sora.recovery.backup.ownership import claim_place
-from sora.recovery.comparison import PLACE_IS_TAKEN, SAME, HistoryRelation, compare_with_place
+from sora.recovery.journal.comparison import PLACE_IS_TAKEN, SAME, HistoryRelation, compare_with_place
 from sora.recovery.journal.listing import JournalListing, find_newest_segment, list_bases, list_journal
 from sora.recovery.journal.replay import JournalReader
 from sora.recovery.journal.signs import is_writer_alive

@@ -25,9 +25,9 @@ from typing import Final
 
 import attrs
 
-from sora.recovery.comparison import HistoryRelation
 from sora.recovery.database import DatabaseFacts
 from sora.recovery.errors import BackupFailed
+from sora.recovery.journal.comparison import HistoryRelation
 from sora.recovery.restore.saved_states import ReadableBackup, SavedState, format_moment
 from sora.recovery.restore.state_choice import LATEST
 from sora.recovery.restore.take_over import GIVING_UP_ADVICE, OTHER_WRITER, LaterMail

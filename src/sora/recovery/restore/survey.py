@@ -8,8 +8,8 @@ import attrs
 from sora import aio
 from sora.recovery import database
 from sora.recovery.catalogue.remains import list_catalogue_names
-from sora.recovery.comparison import HistoryRelation
 from sora.recovery.database import DatabaseFacts
+from sora.recovery.journal.comparison import HistoryRelation
 from sora.recovery.journal.listing import JournalListing, list_journal
 from sora.recovery.restore.database_load import list_own_relations
 from sora.recovery.restore.host import RestoreHost

@@ -19,10 +19,10 @@ from sora.recovery import database
 from sora.recovery.backup.copying import MISSING, UNAVAILABLE, ContentDamage, ListedObject, compare_listings
 from sora.recovery.backup.inventory import ObjectInventory, read_present_objects
 from sora.recovery.backup.ownership import identify_store
-from sora.recovery.comparison import JournalMissing
 from sora.recovery.database import pin_primary
 from sora.recovery.errors import BackupFailed
 from sora.recovery.import_report import RebuildOptions, RebuildTotals
+from sora.recovery.journal.comparison import JournalMissing
 from sora.recovery.journal.fence import JournalFence
 from sora.recovery.journal.listing import JournalListing, list_journal
 from sora.recovery.journal.signs import mark_writer_stopped

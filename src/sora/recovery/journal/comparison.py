@@ -19,8 +19,8 @@ from typing import Final
 import attrs
 
 from sora.core.errors import Corrupt, ObjectStoreUnavailable
-from sora.recovery.backup.ownership import read_claim
 from sora.recovery.journal import content, names
+from sora.recovery.journal.claims import read_claim
 from sora.recovery.journal.listing import find_newest_segment, list_segment_page
 from sora.recovery.journal.names import JournalPosition, SegmentName
 from sora.recovery.journal.signs import WriterSigns
