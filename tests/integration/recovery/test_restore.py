@@ -143,11 +143,13 @@ class ReplacedDatabaseTests(InstallationCase):
         await self.write_journal()
         await self.expunge("deleted")
         self.purge_account(gone)
-        for _ in range(restore_count):
+        for earlier_count in range(restore_count):
             result = await self.restore(replace=True)
             self.assert_mail("ann inbox later", "ann inbox old", "ann work filed", "bob inbox welcome")
             self.assertEqual([row.address for row in await self.store.accounts.list_accounts()], [ANN, BOB])
-            self.assertEqual((result.later_messages, result.warnings, result.losses), (3, [], []))
+            self.assertEqual((result.later_messages, result.losses), (3, []))
+            undone = [] if earlier_count else [f"{ANN} has deleted or moved messages back under their former UIDs"]
+            self.assertEqual([warning.partition(":")[0] for warning in result.warnings], undone)
             self.assertEqual((result.has_merged, result.surprises), (True, []))
             self.assertEqual(await self.read_password(BOB), HASH)
             opened = await self.store.mailboxes.open(self.ann, "Work", claim_recent=False)

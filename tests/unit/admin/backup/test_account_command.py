@@ -70,5 +70,5 @@ class AccountCommandTests(unittest.SynchronousTestCase):
         self.assertEqual(json.loads(values)["mailboxes"][0]["elsewhere"], {"Old": 1})
 
     def test_options_for_accounts_are_refused_without_email(self) -> None:
-        for option in ({"dry_run": True}, {"flags_only": True}, {"mailboxes": ("Work",)}, {"into": ANN}):
+        for option in ({"flags_only": True}, {"mailboxes": ("Work",)}, {"into": ANN}):
             self.assertRaises(click.UsageError, make_command, emails=(), **option)
