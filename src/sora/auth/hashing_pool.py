@@ -1,7 +1,9 @@
 """A bounded thread pool for hashing passwords, which keeps the reactor and the machine responsive.
 
 Sign-ins from a network where the account has signed in before come first, then unknown networks, then networks with
-failed sign-ins. Within each priority, networks take turns, however many jobs each has. The last priority has threads of
+more failed sign-ins than users. A job whose client has left is dropped.
+
+Within each priority, networks take turns, however many jobs each has. The last priority has threads of
 its own. These pause the longer, the more other work needed their processor: they delay no other sign-in, and a mistyped
 password costs little waiting on an idle machine. (Threads with a lower system priority would do harm: while one waits
 for a processor, it can hold the interpreter's lock and block all others.)
@@ -62,7 +64,9 @@ class HashingRequester:
     network: str = ""
     find_rank: Callable[[], HashingPriority] = _get_normal_rank
     is_wanted: Callable[[], bool] = _is_always_wanted
-    """Whether the result is still needed; checked only for the last priority."""
+    """Whether a client still waits for the result."""
+    is_guess: Callable[[], bool] = bool
+    """Whether the name has other unchecked passwords. The job then runs without a client, so a failure counts."""
 
 
 class HashingRunner(Protocol):
@@ -154,6 +158,7 @@ class HashingPool:
         self._pools = {last: ThreadPool(0, self._threads, "hashing") for last in (False, True)}
         self._pauses: set[IDelayedCall] = set()
         """Threads of the last priority that are pausing."""
+        self._next_turn: IDelayedCall | None = None
         self._stopping = False
 
     @property
@@ -200,16 +205,11 @@ class HashingPool:
 
     def _start_jobs(self) -> None:
         """Give each free thread the next job."""
-        while (
-            self._running_counts[False] < self._threads
-            and (job := self._take_next_job(HashingPriority.FIRST, HashingPriority.NEXT)) is not None
-        ):
-            self._start_job(job, last=False)
-        while (
-            self._running_counts[True] < self._threads
-            and (job := self._take_next_job(HashingPriority.LAST)) is not None
-        ):
-            self._start_job(job, last=True)
+        # A job may change its priority in either direction when its turn comes.
+        for last in (False, True, False):
+            ranks = [rank for rank in HashingPriority if (rank is HashingPriority.LAST) == last]
+            while self._running_counts[last] < self._threads and (job := self._take_next_job(*ranks)) is not None:
+                self._start_job(job, last=last)
 
     def _take_next_job(self, *ranks: HashingPriority) -> _HashingJob[Any] | None:
         passed_over = 0
@@ -218,13 +218,16 @@ class HashingPool:
             while line.job_count:
                 passed_over += 1
                 if passed_over > SKIPPED_JOBS_MAX:
-                    self._reactor.callLater(0, self._start_jobs)
+                    if self._next_turn is None or not self._next_turn.active():
+                        self._next_turn = self._reactor.callLater(0, self._start_jobs)
                     return None
                 job = line.take_job()
-                if rank is not HashingPriority.LAST and job.turn.find_rank() is HashingPriority.LAST:
-                    # Other sign-ins from this network have failed since the job was added.
-                    self._lines[HashingPriority.LAST].add(job)
-                elif rank is HashingPriority.LAST and not job.turn.is_wanted():
+                is_last = rank is HashingPriority.LAST
+                present_rank = job.turn.find_rank()
+                if is_last != (present_rank is HashingPriority.LAST):
+                    # Other sign-ins from this network have failed or succeeded since the job was added.
+                    self._lines[present_rank].add(job)
+                elif not job.turn.is_wanted() and (is_last or not job.turn.is_guess()):
                     job.done.errback(Failure(Busy("nobody waits for this")))  # type: ignore[no-untyped-call]
                 else:
                     return job

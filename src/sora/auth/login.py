@@ -198,6 +198,8 @@ class Authenticator:
         attempt.hop = peer if hop is None else hop
 
         async def verify() -> SignedIn | SignInRefused:
+            if self._find_cached_login(claim.address) is not None:
+                self._reception.record_cache_miss(attempt)
             if self._reception.find_rank(attempt) is HashingPriority.LAST and not self._hashing.has_room(
                 self._make_requester(attempt)
             ):
@@ -408,6 +410,11 @@ class Authenticator:
         """The number of cached logins."""
         return len(self._cache)
 
+    @property
+    def waiting_count(self) -> int:
+        """The number of passwords for whose check a client waits."""
+        return self._passwords.waiting_count
+
     def remember_sign_out(self, user: SignedIn) -> None:
         """Cache the login of an ended connection again: after a network failure, all clients return at once."""
         if user.cached_login is not None:
@@ -506,7 +513,7 @@ class Authenticator:
             return None
         storage_metrics.SIGN_IN_CACHE_MISSES.inc()
         try:
-            fits = await self._verify_password(digest, attempt, credentials)
+            fits = await self._verify_password(digest, attempt, credentials, may_sign_in=active)
         except PasswordUnusable as error:
             return str(error)
         if fits is None:
@@ -557,17 +564,35 @@ class Authenticator:
         return None
 
     async def _verify_password(
-        self, digest: bytes, attempt: SignInAttempt, credentials: tuple[StoredCredentialHash, ...]
+        self,
+        digest: bytes,
+        attempt: SignInAttempt,
+        credentials: tuple[StoredCredentialHash, ...],
+        *,
+        may_sign_in: bool = False,
     ) -> int | None:
-        """Return the index of the credential with the password of a sign-in; None if there is none."""
-        requester, count_failure = self._make_requester(attempt), partial(self._reception.count_failure, attempt)
-        return await self._passwords.verify_once(digest, attempt.secret, credentials, requester, count_failure)
+        """Return the index of the credential with the password of a sign-in; None if there is none.
+
+        If the account `may_sign_in`, a right password is remembered even if the client has left: it will try again.
+        """
+
+        def record_late(fits: int | None) -> None:
+            if fits is None:
+                self._reception.count_failure(attempt)
+            elif may_sign_in and not self._reception.is_blocked(attempt):
+                self._cache.add(digest, credentials[fits].id)
+                self.throttle.record_success(attempt.claim.throttled_name, attempt.peer, attempt.rules)
+
+        self._reception.record_cache_miss(attempt)
+        requester = self._make_requester(attempt)
+        return await self._passwords.verify_once(digest, attempt.secret, credentials, requester, record_late)
 
     def _make_requester(self, attempt: SignInAttempt) -> HashingRequester:
         return HashingRequester(
             find_peer_network(attempt.peer),
             partial(self._reception.find_rank, attempt),
             lambda: not self._reception.is_blocked(attempt),
+            partial(self.throttle.has_several_undecided, attempt.claim.throttled_name, attempt.peer),
         )
 
 

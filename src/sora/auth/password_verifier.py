@@ -54,17 +54,17 @@ class _Verification:
     result: "aio.SharedResult[int | None]" = attrs.field(factory=aio.SharedResult)
     requesters: dict[object, HashingRequester] = attrs.field(factory=dict)
     """Those who still wait."""
-    failure_counters: dict[str, Callable[[], None]] = attrs.field(factory=dict)
-    """By network: counts a wrong password for a sign-in that no longer waits."""
+    late_recorders: dict[str, Callable[[int | None], None]] = attrs.field(factory=dict)
+    """By network: records the result for a sign-in that no longer waits."""
 
     def is_wanted(self) -> bool:
         """Return whether a waiting sign-in needs the result."""
         return any(requester.is_wanted() for requester in self.requesters.values())
 
-    def count_failures(self) -> None:
-        """Count the refusal for the sign-ins that no longer wait."""
-        for count_failure in self.failure_counters.values():
-            count_failure()
+    def record_late_result(self, fits: int | None) -> None:
+        """Record the index of the matching credential, or None, for the sign-ins that no longer wait."""
+        for record_late in self.late_recorders.values():
+            record_late(fits)
 
 
 class PasswordVerifier:
@@ -99,6 +99,11 @@ class PasswordVerifier:
         self._background_work: set[Deferred[None]] = set()
         self._credentials_in_rehash: set[int] = set()
 
+    @property
+    def waiting_count(self) -> int:
+        """The number of passwords for whose check a client waits."""
+        return sum(bool(verification.requesters) for verification in self._verifications.values())
+
     def stop(self) -> None:
         """Stop the background work; waiting sign-ins fail with `Busy`."""
         for work in list(self._background_work):
@@ -110,12 +115,12 @@ class PasswordVerifier:
         secret: bytes,
         credentials: tuple[StoredCredentialHash, ...],
         requester: HashingRequester,
-        count_failure: Callable[[], None],
+        record_late: Callable[[int | None], None],
     ) -> int | None:
         """Return the index of the matching credential, with one hash for all equal sign-ins at the same time.
 
-        `digest` is that of the sign-in in the cache of verified logins. `count_failure` is called if this call is
-        cancelled and the password then proves wrong. Raises `PasswordUnusable`.
+        `digest` is that of the sign-in in the cache of verified logins. `record_late` gets the result if this call is
+        cancelled and the password is hashed all the same. Raises `PasswordUnusable`.
         """
         is_first = digest not in self._verifications
         verification, key = self._verifications.setdefault(digest, _Verification()), object()
@@ -129,7 +134,7 @@ class PasswordVerifier:
         try:
             return await verdict
         except CancelledError:
-            verification.failure_counters[requester.network] = count_failure
+            verification.late_recorders[requester.network] = record_late
             raise
         finally:
             del verification.requesters[key]
@@ -169,13 +174,12 @@ class PasswordVerifier:
         except Exception as error:  # noqa: BLE001  the boundary: the waiting caller gets the error
             del self._verifications[digest]
             if isinstance(error, PasswordUnusable):
-                verification.count_failures()
+                verification.record_late_result(None)
             over = isinstance(error, CancelledError)
             once.fail(Failure(Busy("the server is stopping") if over else error))  # type: ignore[no-untyped-call]
         else:
             del self._verifications[digest]
-            if fits is None:
-                verification.count_failures()
+            verification.record_late_result(fits)
             # Waiting sign-ins continue at once, and may still add the login to the cache.
             once.fire(fits)
         self._cache.release_claim(digest)

@@ -101,6 +101,11 @@ class SignInReception:
             self._throttle.record_failure(attempt.claim.throttled_name, attempt.peer, tried, attempt.rules)
         )
 
+    def record_cache_miss(self, attempt: SignInAttempt) -> None:
+        """Record that the client of an attempt can tell that its password is not in the cache."""
+        tried = self._throttle.make_digest(attempt.secret)
+        self._throttle.record_cache_miss(attempt.claim.throttled_name, attempt.peer, tried, attempt.rules)
+
     def is_blocked(self, attempt: SignInAttempt) -> bool:
         """Return whether a block applies to an attempt now."""
         return self._throttle.find_delay(attempt.claim.throttled_name, attempt.peer, "", attempt.rules) == math.inf

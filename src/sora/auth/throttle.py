@@ -224,8 +224,10 @@ class SignInThrottle:
         return float(min(rules.max_delay, rules.initial_delay * rules.delay_multiplier ** min(over - 1, 30)))
 
     def has_failures_from(self, peer: str) -> bool:
-        """Return whether sign-ins of names without a home in a peer's network have failed there recently."""
-        return self._failed_attempts.count_members(find_peer_network(peer), self._clock()) > 0
+        """Return whether more sign-ins have recently failed in a peer's network than names have signed in there."""
+        network = find_peer_network(peer)
+        now = self._clock()
+        return self._failed_attempts.count_members(network, now) > self._succeeding_names.count_members(network, now)
 
     def has_signed_in_from(self, address: str, peer: str) -> bool:
         """Return whether a peer's network is a home of a name."""
@@ -275,9 +277,16 @@ class SignInThrottle:
         source = self._find_undecided_source(address, peer)
         if not _is_exempt(peer, rules or self.rules):
             self._undecided_passwords.record(source, password, self._clock())
-            if not source[1]:
-                self._undecided_attempts.record(find_peer_network(peer), f"{address}\0{password}", self._clock())
         return source
+
+    def record_cache_miss(self, address: str, peer: str, password: str, rules: ThrottleRules | None) -> None:
+        """Count an undecided password for its network too. Until the cache is asked, its client has learned nothing."""
+        if not (_is_exempt(peer, rules or self.rules) or self.has_signed_in_from(address, peer)):
+            self._undecided_attempts.record(find_peer_network(peer), f"{address}\0{password}", self._clock())
+
+    def has_several_undecided(self, address: str, peer: str) -> bool:
+        """Return whether a name has more than one undecided password. A client that retries repeats the same one."""
+        return self._undecided_passwords.count_members(self._find_undecided_source(address, peer), self._clock()) > 1
 
     def forget_undecided(self, source: SignInSource, peer: str, password: str) -> None:
         """Stop counting a password as undecided, because it was accepted or refused."""

@@ -59,6 +59,15 @@ class PoolTests(unittest.TestCase):
         self.failureResultOf(pool.run(ANY_REQUESTER, done.append, "z"), Busy)
         self.assertEqual(done, [])
 
+    async def test_job_without_a_client_is_dropped_unless_it_is_one_of_several_guesses(self) -> None:
+        pool, gate, done = await self.make_busy_pool(100, ANY_REQUESTER)
+        left = pool.run(HashingRequester(is_wanted=lambda: False), done.append, "left")
+        guess = pool.run(HashingRequester(is_wanted=lambda: False, is_guess=lambda: True), done.append, "guess")
+        gate.set()
+        await guess
+        self.failureResultOf(left, Busy)
+        self.assertEqual(done, ["guess"])
+
     async def test_password_hashing_queue_is_ordered_by_priority_then_round_robin(self) -> None:
         pool, gate, done = await self.make_busy_pool(100, ANY_REQUESTER)
         waits = [pool.run(HashingRequester("a"), done.append, f"a{number}") for number in range(3)]

@@ -88,7 +88,9 @@ class FakeHashing:
         waiting, self.waiting, count = self.waiting, [], 0
         for done, work in waiting:
             requester = self.requesters[done]
-            if requester.find_rank() is HashingPriority.LAST and not requester.is_wanted():
+            if not requester.is_wanted() and (
+                requester.find_rank() is HashingPriority.LAST or not requester.is_guess()
+            ):
                 done.errback(Busy("dropped"))
             else:
                 count += 1
@@ -938,6 +940,37 @@ class SimultaneousGuessTests(LoginTestCase):
     def test_abandoned_login_with_the_right_password_does_not_count_as_a_failure(self) -> None:
         self.abandon_during_hash(USER, "secret")
         self.assertFalse(self.throttle.has_failures_from(PEER))
+
+    def test_right_password_whose_client_left_during_the_hash_is_not_hashed_again(self) -> None:
+        self.abandon_during_hash(USER, "secret")
+        self.successResultOf(self.sign_in())
+        self.assertEqual(self.hashing.verified, 1)
+
+    def test_waiting_password_of_a_client_that_left_is_hashed_only_if_the_name_has_tried_others(self) -> None:
+        hashed = []
+        for password in ("secret", "secret", "guess"):
+            attempt = self.sign_in(password=password)
+            self.assertEqual(self.authenticator.waiting_count, 1)
+            attempt.cancel()
+            self.failureResultOf(attempt)
+            self.assertEqual(self.authenticator.waiting_count, 0)
+            hashed.append(self.hashing.release_wanted())
+        self.assertEqual(hashed, [0, 0, 1])
+
+    def test_colleagues_who_wait_for_the_database_do_not_turn_the_cache_off(self) -> None:
+        self.successResultOf(self.sign_in_behind([]))
+        office = "203.0.113.1"
+        slow_database = self.patch(self.store.accounts, "find_login_account", lambda _: Deferred())
+        for number in range(300):
+            self.assertNoResult(self.sign_in(f"colleague{number}@example.org", peer=office))
+        slow_database.restore()
+        self.successResultOf(self.sign_in(peer=office))
+
+    def test_office_loses_its_priority_only_with_more_failures_than_users(self) -> None:
+        self.successResultOf(self.sign_in_behind([]))
+        for number in range(3):
+            self.abandon_during_hash(f"colleague{number}@example.org", "typo")
+        self.assertEqual(self.hashing.ranks[-3:], [HashingPriority.NEXT, HashingPriority.NEXT, HashingPriority.LAST])
 
     def guess_from_many_networks(self) -> None:
         for number in range(100):
