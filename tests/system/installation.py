@@ -158,7 +158,7 @@ class Installation:
             shutil.rmtree(self.folder / SPARE, ignore_errors=True)
 
     def query(self, name: str, sql: str) -> list[tuple[Any, ...]]:
-        """Read from a database. The test does so only to wait for background jobs, and to look for leftovers."""
+        """Run a statement: only to wait for background jobs, to look for leftovers, and to pass time."""
         if name not in self._connections:
             self._connections[name] = self.postgres.connect(name)
         with self._connections[name].cursor() as cursor:

@@ -99,8 +99,16 @@ class World:
     def pass_hour(self) -> None:
         """Move the clock. The next days that pass are so much shorter."""
         self.record("an hour passes")
-        advance_clock(3_600)
+        self.pass_time(3_600)
         self.hours += 1
+
+    def pass_time(self, seconds: int) -> None:
+        """Move the clock as if the nodes had run that long. Without their record of the time, they see no jump."""
+        advance_clock(seconds)
+        for cell in self.settings.cells:
+            # The step may have emptied the database, and an earlier release has no such table.
+            if self.installation.query(cell, "SELECT to_regclass('clock_watch')") != [(None,)]:
+                self.installation.query(cell, "DELETE FROM clock_watch RETURNING 1")
 
     def wait_for_removal(self, cell: str) -> None:
         """Wait until the clean-up has removed the accounts that are gone for good, and other cells know it."""

@@ -184,6 +184,12 @@ def read_sign_in_cache(servers: "ProxyListeners", _: NoDetails) -> requests.Sign
     }
 
 
+@_answers(requests.SIGN_IN_QUEUE)
+def count_waiting_sign_ins(servers: "ProxyListeners", _: NoDetails) -> int:
+    """Return the number of passwords for whose check a client waits."""
+    return servers.authenticator.waiting_count
+
+
 @_answers(requests.BACKENDS_LIST)
 def list_backends(servers: "ProxyListeners", _: NoDetails) -> list[requests.BackendFigures]:
     """Return the state of the backends behind proxies."""

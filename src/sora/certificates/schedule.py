@@ -34,8 +34,8 @@ def plan_renewal(starts_at: datetime, ends_at: datetime, before: float) -> datet
 
 
 def is_due(row: CertificateRow, now: datetime) -> bool:
-    """Tell whether a certificate must be ordered now."""
-    if row.retry_at is not None and row.retry_at > now:
+    """Tell whether a certificate must be ordered now. Only a wrong clock plans a retry beyond the longest pause."""
+    if row.retry_at is not None and 0 < (row.retry_at - now).total_seconds() <= AUTHORITY_WAIT_MAX:
         return False
     return row.object_key is None or row.renew_at is None or row.renew_at <= now
 

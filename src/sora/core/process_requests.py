@@ -252,6 +252,7 @@ class UserBinding(UserChoice, BackendChoice):
 CACHE_STATS: Final = ProcessRequest[NoDetails, CacheFigures | None]("cache stats")
 CACHE_PURGE: Final = ProcessRequest[NoDetails, CacheFigures | None]("cache purge")
 SIGN_IN_CACHE: Final = ProcessRequest[NoDetails, SignInCacheFigures | None]("sign-ins")
+SIGN_IN_QUEUE: Final = ProcessRequest[NoDetails, int | None]("sign-in queue")
 CONNECTIONS_LIST: Final = ProcessRequest[ConnectionFilter, ConnectionListing | None]("connections list")
 CONNECTIONS_COUNT: Final = ProcessRequest[ConnectionFilter, dict[str, int] | None]("connections count")
 CONNECTIONS_KICK: Final = ProcessRequest[ConnectionFilter, int | None]("connections kick")

@@ -62,6 +62,8 @@ class Collector(BackgroundWorker):
 
     async def step(self) -> bool:
         """Run one step. Keys stay in the database until their objects are deleted, so a crash loses none."""
+        if not await self.may_expire():
+            return False
         # The row of an upload goes before its object, so that no backup looks for an object that was deleted.
         expired = 0 if self._blobs is None else await self._blobs.delete_expired(limit=self._settings.batch_size)
         keys = await self._bodies.collect_garbage(

@@ -138,6 +138,7 @@ class OutgoingMailSender(BackgroundWorker):
         self._settings = settings
         self._retry_backoff = settings.retry_backoff or (60.0,)
         self._now = now
+        self._is_clock_trusted = True
         self._clean_next = 0.0
         self._measure_next = 0.0
         self._are_metrics_current = False
@@ -203,6 +204,7 @@ class OutgoingMailSender(BackgroundWorker):
         if self._prepare is not None:
             await self._prepare()
             self._prepare = None
+        self._is_clock_trusted = await self.may_expire()
         more = await self._claim_and_send()
         if self._clock.seconds() < self._paused_until:
             self.wake_at(self._clock.seconds() + PAUSE_CHECK_INTERVAL)
@@ -210,7 +212,7 @@ class OutgoingMailSender(BackgroundWorker):
         if wait is not None and wait < self._settings.worker_interval:
             # Users choose when their messages are sent.
             self.wake_at(self._clock.seconds() + wait)
-        if self._clock.seconds() >= self._clean_next:
+        if self._is_clock_trusted and self._clock.seconds() >= self._clean_next:
             self._clean_next = self._clock.seconds() + CLEAN_INTERVAL
             await self._outbox.delete_expired(
                 failed=self._settings.failed_retention, submissions=self._settings.submission_retention
@@ -352,7 +354,7 @@ class OutgoingMailSender(BackgroundWorker):
         """Retry a copy for members until `max_age`: a full account at the usual intervals, all else sooner."""
         age = (self._now() - mail.created_at).total_seconds()
         is_full = isinstance(error, OverQuota)
-        if not isinstance(error, OverQuotaForGood | ListWithoutMembers) and age < self._settings.max_age:
+        if not isinstance(error, OverQuotaForGood | ListWithoutMembers) and not self._is_too_old(mail.created_at):
             if is_full:
                 await self._postpone_message(mail, str(error), self._choose_pause(mail))
             else:
@@ -398,7 +400,7 @@ class OutgoingMailSender(BackgroundWorker):
         not wait for the end of its suspension, because they may be the reason for it.
         """
         if mail.reason is OutgoingReason.REDIRECT:
-            return (self._now() - mail.created_at).total_seconds() < self._settings.max_age
+            return not self._is_too_old(mail.created_at)
         return mail.reason is OutgoingReason.SUBMISSION and isinstance(error, LimitReached)
 
     async def _handle_accepted(self, mail: OutgoingMessage, content: bytes, taken: CarrierAccepted) -> None:
@@ -590,10 +592,12 @@ class OutgoingMailSender(BackgroundWorker):
 
     def _is_expired(self, mail: OutgoingMessage) -> bool:
         """Return whether a message was tried for the maximum time."""
-        now = self._now()
         if mail.expires_at is not None:
-            return now >= mail.expires_at
-        return mail.tried_at is not None and (now - mail.tried_at).total_seconds() >= self._settings.max_age
+            return self._is_clock_trusted and self._now() >= mail.expires_at
+        return mail.tried_at is not None and self._is_too_old(mail.tried_at)
+
+    def _is_too_old(self, since: datetime) -> bool:
+        return self._is_clock_trusted and (self._now() - since).total_seconds() >= self._settings.max_age
 
     def _find_time_left(self, mail: OutgoingMessage) -> int | None:
         """Return the remaining seconds of a delivery with a time limit (RFC 2852 4.1.4)."""

@@ -49,6 +49,8 @@ class Expirer(BackgroundWorker):
 
     async def step(self) -> bool:
         """Check the next mailboxes."""
+        if not await self.may_expire():
+            return False
         if self._single_steps:
             await self._expire_next_mailbox()
         else:
@@ -107,6 +109,8 @@ class DayKeeper(BackgroundWorker):
 
     async def step(self) -> bool:
         """Check all kinds of records once."""
+        if not await self.may_expire():
+            return False
         for name in self._records:
             await self.guard.attempt([name], partial(self._delete_days, name))
         return False

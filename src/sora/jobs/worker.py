@@ -2,6 +2,7 @@
 
 import random
 from collections.abc import Awaitable, Callable, Collection
+from datetime import UTC, datetime
 from typing import Final
 
 from twisted.application.service import Service
@@ -15,6 +16,7 @@ from sora.core.errors import Temporary
 from sora.jobs.item_guard import ItemGuard, NoItemGuard
 from sora.jobs.pacing import JobPacer
 from sora.observe import metrics
+from sora.storage.interfaces.clock import DatabaseClock
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.interfaces.stuck_items import StuckItemStore
 from sora.storage.requester import set_job_requester
@@ -62,6 +64,8 @@ class BackgroundWorker(Service):
         """Set for a job whose work can wait while clients keep the processors busy."""
         self.may_run: Callable[[], Awaitable[bool]] | None = None
         """Set for a job that pauses while the state of the database does not allow its work."""
+        self.database_clock: DatabaseClock | None = None
+        """Set for each job of a server."""
         self._clock = clock
         self._interval = interval
         self._backoff_base = backoff_base
@@ -81,6 +85,12 @@ class BackgroundWorker(Service):
     async def step(self) -> bool:
         """Run one limited round; return True to start the next one at once."""
         return False
+
+    async def may_expire(self) -> bool:
+        """Tell whether the clock is trusted. A job asks before it deletes or gives up anything because of its age."""
+        if self.database_clock is None:
+            return True
+        return not (await self.database_clock.observe()).describe_doubt(datetime.now(UTC))
 
     def subscribe_to_feed(self) -> Callable[[], None] | None:
         """Subscribe to announcements of new work; return what ends this. None: only the clock starts rounds."""

@@ -13,6 +13,7 @@ from sora.storage.postgres.connection import hosts
 from sora.storage.postgres.connection.opening import ConnectionOpener
 from sora.storage.postgres.connection.settings import OTHER_CELL_APPLICATION, DatabaseSettings
 from sora.storage.postgres.connection.statement import quote_identifier
+from sora.storage.postgres.maintenance.clock import FIND_DOUBT
 from sora.storage.postgres.maintenance.journal import REHEARSAL_KEY, UNFINISHED_KEY
 
 if TYPE_CHECKING:
@@ -80,6 +81,7 @@ class DatabaseFacts:
     """Whether the tables are those of sora."""
     accounts: int = 0
     is_rehearsal: bool = False
+    is_clock_trusted: bool = True
 
 
 @attrs.frozen
@@ -161,7 +163,11 @@ def read_facts(settings: DatabaseSettings) -> DatabaseFacts:
     if not facts.is_sora:
         return facts
     is_rehearsal = _read_key(settings, REHEARSAL_KEY) is not None
-    return attrs.evolve(facts, accounts=_query(settings, _ACCOUNTS)[0][0], is_rehearsal=is_rehearsal)
+    # An earlier schema records no time.
+    is_doubted = _query(settings, "SELECT to_regclass('clock_watch')")[0][0] and _query(settings, FIND_DOUBT)
+    return attrs.evolve(
+        facts, is_clock_trusted=not is_doubted, accounts=_query(settings, _ACCOUNTS)[0][0], is_rehearsal=is_rehearsal
+    )
 
 
 def disconnect_servers(settings: DatabaseSettings) -> None:

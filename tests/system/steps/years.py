@@ -55,7 +55,7 @@ def restart(world: World, cell: str, *, kills: bool = False) -> None:
 
 def _pass_days(world: World, days: int) -> None:
     world.record(f"{days} days pass")
-    advance_clock(days * DAY - world.hours * 3_600)
+    world.pass_time(days * DAY - world.hours * 3_600)
     world.hours = 0
     people = list(world.model.people.values())
     world.model.pass_days(days)
@@ -72,6 +72,33 @@ def pass_days(world: World) -> None:
     _pass_days(world, world.pick((3, 3, 6, 15)))
     if world.settings.expires_trash:
         _expire_trash(world)
+
+
+@step(0.3)
+def jump_clock(world: World) -> None:
+    """The clock is a year off for some rounds of the jobs. Deleted mail and accounts must stay."""
+    for cell in world.settings.cells:
+        wait_for_uploads(world, cell)
+    days = world.pick((365, -365))
+    world.record(f"the clock jumps by {days} days, and is corrected")
+
+    def wait_until_recorded() -> None:
+        for cell in world.settings.cells:
+            seen = "SELECT FROM clock_watch WHERE abs(extract(epoch FROM now() - seen_at)) < 600"
+            eventually(lambda: expect(bool(world.installation.query(cell, seen)), "the time is not recorded"), 30)  # noqa: B023
+
+    wait_until_recorded()
+    for seconds in (days * DAY, -days * DAY):
+        advance_clock(seconds)
+        wait_until_recorded()
+        time.sleep(_JOB_ROUND)
+    for cell in world.settings.cells:
+        health = world.installation.call_api(cell, "GET", "/health/servers/localhost/components/clock")[1]
+        expect(health["status"] == "degraded", "the health does not report the jump")
+        # A node repairs times when it starts, and otherwise within 20 seconds.
+        restart(world, cell)
+    time.sleep(_JOB_ROUND)
+    world.pass_time(0)
 
 
 def _expire_trash(world: World) -> None:

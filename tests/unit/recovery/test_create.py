@@ -254,6 +254,12 @@ class CreateTests(MemoryBackupCase):
         self.assertEqual(self.back_up(3, keep=DAY * 2).deleted, 1)
         self.assertIsNone(self.read_copy(key))
 
+    def test_no_backup_expires_while_the_clock_is_not_trusted(self) -> None:
+        self.facts = attrs.evolve(self.facts, is_clock_trusted=False)
+        self.assertEqual([self.back_up(day, keep=1).deleted for day in (0, 2, 4)], [0, 0, 0])
+        self.facts = attrs.evolve(self.facts, is_clock_trusted=True)
+        self.assertEqual(self.back_up(6, keep=1).deleted, 3)
+
     def test_recent_backups_are_kept_when_the_clock_jumps_years_ahead(self) -> None:
         for day in (0, 1, 2, 3, 4000, 4001):
             self.back_up(day, keep=DAY * 3)

@@ -17,6 +17,7 @@ from sora.config.model import Configuration
 from sora.core.limits import FREE_SPACE_FACTOR
 from sora.jobs.attachments import AttachmentExtractor
 from sora.jobs.cell_addresses import CellAddressKeeper
+from sora.jobs.clock_watch import ClockWatcher
 from sora.jobs.collect import Collector
 from sora.jobs.describe import Describer
 from sora.jobs.health_checks import (
@@ -76,6 +77,7 @@ class BackgroundJobs:
 
     def _start_job(self, job: BackgroundWorker) -> None:
         job.guard_items(self._services.store.stuck_items, self._services.storage.objects)
+        job.database_clock = self._services.store.database_clock
         job.startService()
 
     def wake_uploader(self) -> None:
@@ -113,6 +115,7 @@ def make_mail_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
     texts = services.storage.texts.with_body_reader(recent)
     keeper, watch = _make_journal_jobs(services)
     own_work = (
+        ClockWatcher(services.store.database_clock, clock=services.reactor),
         *_make_upload_jobs(services, texts),
         *_make_cleanup_jobs(services, watch),
         *_make_account_jobs(services),

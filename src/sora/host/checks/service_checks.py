@@ -291,8 +291,12 @@ def check_disk(service: ExaminedService) -> list[DoctorFinding]:
     return list(findings_by_device.values())
 
 
-def check_clock(service: ExaminedService) -> list[DoctorFinding]:
-    """Check whether a time server corrects the clock."""
+async def check_clock(service: ExaminedService) -> list[DoctorFinding]:
+    """Check whether the clock has jumped, and whether a time server corrects it."""
+    if service.storage is not None and (
+        doubt := (await service.storage.store.database_clock.read_state()).describe_doubt()
+    ):
+        return [make_warning(doubt, "if `date` is wrong on the database's host, correct it before then")]
     if service.host.is_clock_synchronized():
         return []
     text = "no time server corrects the clock; a wrong one breaks certificates, signatures and sign-ins"

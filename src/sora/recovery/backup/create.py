@@ -161,7 +161,10 @@ class BackupRun:
         await claim_place(store, stored, copies)
 
     async def _expire_backups(self, keep: float, made: Backup | None, known: list[Backup]) -> BackupExpiry:
-        now = made.moment if made else (await self._run(read_facts, self._source.database)).now
+        facts = await self._run(read_facts, self._source.database)
+        if not facts.is_clock_trusted:
+            return BackupExpiry(0, ["old backups stay, because the clock has jumped: see `sora-admin doctor clock`"])
+        now = made.moment if made else facts.now
         run = ExpiryRun(
             self._repository, self._source.sealing_keys, self._reactor, is_followed=self._source.is_followed
         )

@@ -155,6 +155,8 @@ class WriterWatch(BackgroundWorker):
             await self._journal.forget_base()
             return
         before = time.time() - self._keep
+        if not await self.may_expire():
+            return
         await expire_journal(self._objects, listing, before=before, kept=kept, is_abandoned=is_abandoned)
         # A database without mail may be waiting for `import-s3`.
         if len(kept) == len(sources) and not is_abandoned and await self._journal.has_had_mail():

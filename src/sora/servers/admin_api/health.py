@@ -13,7 +13,7 @@ from pathlib import Path
 import attrs
 
 from sora.core.errors import SoraError, Temporary
-from sora.core.process_requests import CLUSTER_STATUS, NodeStatus, NoDetails, describe_cluster
+from sora.core.process_requests import CLUSTER_STATUS, SIGN_IN_QUEUE, NodeStatus, NoDetails, describe_cluster
 from sora.recovery.states import LAG_MAX, DatabaseState, explain_state, find_state
 from sora.servers.admin_api.caller import AdministrationCaller, ConfiguredServer
 from sora.servers.http.operation import NoParameters, OperationList, path
@@ -33,6 +33,8 @@ UPLOAD_AGE_MAX = 3_600.0
 """Seconds that a body may wait for its upload until the state is `degraded`."""
 CERTIFICATE_TIME_MIN = timedelta(days=7)
 """How long certificates must still be valid: they are renewed weeks before they end."""
+SIGN_IN_QUEUE_LONG = 40
+"""Waiting passwords in one worker that make the state `degraded`: about ten seconds of bcrypt."""
 GIBIBYTE = 2**30
 SPACE_LOW = (0.10, 20 * GIBIBYTE)
 """Space is low if less than this part and less than this number of octets are free."""
@@ -53,6 +55,8 @@ class Component(Enum):
     REPLICATION = "replication"
     USER_DIRECTORY = "user_directory"
     CELLS = "cells"
+    CLOCK = "clock"
+    SIGN_INS = "sign_ins"
     CLUSTER = "cluster"
 
 
@@ -231,6 +235,20 @@ async def _check_cells(caller: AdministrationCaller) -> tuple[Status, str]:
     return Status.HEALTHY, f"the cell directory answers; running moves: {len(moves)}"
 
 
+async def _check_clock(caller: AdministrationCaller) -> tuple[Status, str]:
+    doubt = (await caller.services.store.database_clock.read_state()).describe_doubt(caller.current_time)
+    return (Status.DEGRADED, doubt) if doubt else (Status.HEALTHY, "it has not jumped within a day")
+
+
+async def _check_sign_ins(caller: AdministrationCaller) -> tuple[Status, str]:
+    try:
+        queues = [length or 0 for length in await caller.services.ask_processes(SIGN_IN_QUEUE, NoDetails())]
+    except SoraError:
+        return Status.HEALTHY, "no running server reports its queue"
+    detail = f"{sum(queues)} passwords wait for their check"
+    return Status.DEGRADED if max(queues, default=0) > SIGN_IN_QUEUE_LONG else Status.HEALTHY, detail
+
+
 async def _check_cluster(caller: AdministrationCaller) -> tuple[Status, str]:
     if not caller.services.configured.features.get("cluster"):
         return Status.HEALTHY, "off"
@@ -257,6 +275,8 @@ _CHECKS: dict[Component, Callable[[AdministrationCaller], Awaitable[_Finding]]] 
     Component.REPLICATION: _check_replication,
     Component.USER_DIRECTORY: _check_user_directory,
     Component.CELLS: _check_cells,
+    Component.CLOCK: _check_clock,
+    Component.SIGN_INS: _check_sign_ins,
     Component.CLUSTER: _check_cluster,
 }
 

@@ -26,6 +26,7 @@ from sora.storage.interfaces.backups import Backups
 from sora.storage.interfaces.blobs import UploadedBlobs
 from sora.storage.interfaces.certificates import CertificateStore
 from sora.storage.interfaces.checks import CheckStore
+from sora.storage.interfaces.clock import DatabaseClock
 from sora.storage.interfaces.contacts import ContactStore
 from sora.storage.interfaces.credentials import CredentialStore
 from sora.storage.interfaces.deleted_mail import DeletedMailStore
@@ -535,6 +536,7 @@ class MailStore(TransactionalStore, Protocol):
     backups: Backups
     replication: ReplicationReader
     leases: LeaseStore
+    database_clock: DatabaseClock
     stuck_items: StuckItemStore
     certificates: CertificateStore
 

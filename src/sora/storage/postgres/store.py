@@ -56,6 +56,7 @@ from sora.storage.postgres.mail.thread_links import PostgresThreadLinks
 from sora.storage.postgres.mail.uploads import PostgresUploads
 from sora.storage.postgres.maintenance.backups import PostgresBackups
 from sora.storage.postgres.maintenance.certificates import PostgresCertificates
+from sora.storage.postgres.maintenance.clock import PostgresClock
 from sora.storage.postgres.maintenance.consistency_checks import PostgresChecks
 from sora.storage.postgres.maintenance.journal import PostgresJournal
 from sora.storage.postgres.maintenance.leases import PostgresLeases
@@ -172,6 +173,7 @@ class PostgresStore(MailStore):
         self.backups = PostgresBackups(*parts)
         self.replication = PostgresReplication(self.database, settings, reactor)
         self.stuck_items = PostgresStuckItems(*parts)
+        self.database_clock = PostgresClock(*parts)
         self.leases = PostgresLeases(*parts)
         self.certificates = PostgresCertificates(*parts)
 

@@ -190,7 +190,7 @@ class AccountsApiTests(ApiTestCase):
         told = self.call_ok("GET", "/health/overview")
         self.assertEqual(
             (told["healthy"], told["overall_status"], told["healthy_count"]),
-            (True, "healthy", len(set(Component) - {Component.USER_DIRECTORY, Component.CELLS})),
+            (True, "healthy", len(set(Component) - {Component.USER_DIRECTORY, Component.CELLS, Component.CLUSTER})),
         )
         self.services.storage.objects.is_unavailable = True  # type: ignore[attr-defined]
         told = self.call_ok("GET", "/health/overview")
@@ -234,7 +234,7 @@ class AccountsApiTests(ApiTestCase):
         told = self.call_ok("GET", "/health/servers/MX.example.org")
         self.assertEqual(
             (told["hostname"], told["count"]),
-            ("mx.example.org", len(set(Component) - {Component.USER_DIRECTORY, Component.CELLS})),
+            ("mx.example.org", len(set(Component) - {Component.USER_DIRECTORY, Component.CELLS, Component.CLUSTER})),
         )
         self.services.storage.objects.is_unavailable = True  # type: ignore[attr-defined]
         one = self.call_ok("GET", "/health/servers/localhost/components/objects")

@@ -29,6 +29,7 @@ from sora.storage.postgres.connection.database_client import DatabaseClient, Dat
 from sora.storage.postgres.connection.statement import SqlStatement, format_integers
 from sora.storage.postgres.mail.body_parameters import BODY_PARAMETERS, make_body_parameters
 from sora.storage.postgres.mail.message_insertion import MessageInserter
+from sora.storage.postgres.maintenance.clock import IS_SKIPPED
 from sora.storage.postgres.rows import clean_text, make_body_ref, make_value
 from sora.storage.postgres.sql_store import TextPolicy
 
@@ -75,6 +76,7 @@ _CLAIM: Final = SqlStatement(f"""
 WITH due AS (
     SELECT id FROM outbox
      WHERE failed_at IS NULL AND next_at <= now() AND (leased_until IS NULL OR leased_until <= now())
+       AND NOT (submission_id IS NOT NULL AND attempts = 0 AND {IS_SKIPPED.format(moment="next_at")})
        AND (reason IN ('spam', 'ham') OR member_copy IS NOT NULL OR NOT %(lessons_only)s) AND {_IS_FREE}
        AND {_DESTINATION.format(recipient="recipient")} <> ALL (%(busy)s::text[])
        AND (member_copy IS NOT NULL OR {_DESTINATION.format(recipient="recipient")} <> ALL (

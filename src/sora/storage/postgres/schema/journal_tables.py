@@ -23,7 +23,7 @@ LEFT_OUT: Final = frozenset(
         *("quota_notices", "changed_quotas"),
         # These describe running processes.
         *("leases", "describing", "destinations", "stuck_items", "challenges", "unbroken", "queued_notices"),
-        "backup_progress",
+        *("backup_progress", "clock_watch"),
         # Every restore ends all sign-ins.
         *("sessions", "push_subscriptions"),
         # These belong to the journal itself.
