@@ -13,10 +13,12 @@ from twisted.python.failure import Failure
 
 from sora import aio
 from sora.core.errors import Temporary
+from sora.core.events import FeedUrgency
 from sora.jobs.item_guard import ItemGuard, NoItemGuard
 from sora.jobs.pacing import JobPacer
 from sora.observe import metrics
 from sora.storage.interfaces.clock import DatabaseClock
+from sora.storage.interfaces.mail_store import ChangeFeed
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.interfaces.stuck_items import StuckItemStore
 from sora.storage.requester import set_job_requester
@@ -27,6 +29,8 @@ log = Logger()
 _EXPONENT_MAX: Final = 30
 _PAUSE: Final = 2.0
 """Seconds after which a job that may not run asks again."""
+QUIET_TIME: Final = 60.0
+"""Seconds without changes and without work after which a job with a `work_feed` sleeps, and for how long at most."""
 ALL_WORK: Final = "all work"
 """The stuck item that stands for a job whose rounds fail."""
 _STUCK_FROM: Final = 3
@@ -64,6 +68,9 @@ class BackgroundWorker(Service):
         """Set for a job whose work can wait while clients keep the processors busy."""
         self.may_run: Callable[[], Awaitable[bool]] | None = None
         """Set for a job that pauses while the state of the database does not allow its work."""
+        self.work_feed: ChangeFeed | None = None
+        """Set for a job whose work comes from changes of mailboxes, so that it can sleep while there are none."""
+        self._active_at = clock.seconds()
         self.database_clock: DatabaseClock | None = None
         """Set for each job of a server."""
         self._clock = clock
@@ -75,7 +82,7 @@ class BackgroundWorker(Service):
         self._round: Deferred[bool] | None = None
         self._timer: IDelayedCall | None = None
         self._wake_timer: IDelayedCall | None = None
-        self._unsubscribe: Callable[[], None] | None = None
+        self._subscriptions: list[Callable[[], None] | None] = []
         self._failures = metrics.JOB_FAILURES.labels(name)
 
     def guard_items(self, stuck: StuckItemStore, objects: ObjectStore) -> None:
@@ -98,16 +105,18 @@ class BackgroundWorker(Service):
 
     def startService(self) -> None:
         """Start with a round at once, and follow announcements of new work."""
-        self._unsubscribe = self.subscribe_to_feed()
+        self._subscriptions = [self.subscribe_to_feed()]
+        if self.work_feed is not None:
+            self._subscriptions.append(self.work_feed.subscribe_to_all(self._end_sleep, urgency=FeedUrgency.SOON))
         super().startService()  # type: ignore[no-untyped-call]
         self._start_round()
 
     def stopService(self) -> "Deferred[None]":
         """Cancel the running round and return when it has ended."""
         super().stopService()  # type: ignore[no-untyped-call]
-        if self._unsubscribe is not None:
-            self._unsubscribe()
-            self._unsubscribe = None
+        for unsubscribe in filter(None, self._subscriptions):
+            unsubscribe()
+        self._subscriptions = []
         self._cancel_timer()
         if self._wake_timer is not None and self._wake_timer.active():
             self._wake_timer.cancel()
@@ -187,8 +196,21 @@ class BackgroundWorker(Service):
     def _finish_round(self, more: bool) -> None:
         self._round = None
         self._failed_rounds = 0
-        # Even then the reactor handles other events between two rounds.
-        self._schedule_round(0.0 if more or self._has_more_work else self._interval)
+        if more or self._has_more_work:
+            self._active_at = self._clock.seconds()
+            # Even then the reactor handles other events between two rounds.
+            self._schedule_round(0.0)
+        else:
+            self._schedule_round(max(self._interval, QUIET_TIME) if self._is_asleep else self._interval)
+
+    @property
+    def _is_asleep(self) -> bool:
+        return self.work_feed is not None and self._clock.seconds() - self._active_at >= QUIET_TIME
+
+    def _end_sleep(self, _: object) -> None:
+        if self._is_asleep and self._timer is not None and not self._failed_rounds:
+            self._timer.reset(self._interval)
+        self._active_at = self._clock.seconds()
 
     def _finish_failed_round(self, failure: Failure) -> None:
         self._round = None

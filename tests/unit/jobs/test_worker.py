@@ -2,6 +2,7 @@
 
 import random
 from collections.abc import Callable
+from types import SimpleNamespace
 
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
@@ -45,6 +46,16 @@ class WorkerTests(unittest.SynchronousTestCase):
     def tearDown(self) -> None:
         self.successResultOf(self.job.stopService())
         self.assertEqual(self.clock.getDelayedCalls(), [])
+
+    def test_job_sleeps_while_no_mailbox_changes_and_resumes_its_interval_after_a_change(self) -> None:
+        listeners = []
+        self.job.work_feed = SimpleNamespace(subscribe_to_all=lambda listener, urgency: listeners.append(listener))
+        self.job.startService()
+        self.clock.pump([10] * 18)
+        self.assertEqual(self.job.rounds, 7 + 2)
+        listeners[0](None)
+        self.clock.pump([10] * 3)
+        self.assertEqual(self.job.rounds, 7 + 2 + 3)
 
     def test_job_reads_objects_in_its_own_name_even_if_a_client_has_started_the_round(self) -> None:
         requesters: list[Requester] = []

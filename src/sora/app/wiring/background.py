@@ -56,6 +56,9 @@ from sora.storage.disk.recent_bodies import RecentBodyReader
 from sora.storage.interfaces.mail_store import BodySource
 from sora.storage.postgres.mail.retention import MessageAgeLimits
 
+_SLEEPING_JOBS = (AttachmentExtractor, Outliner, QuotaNotifier, SortKeyPacker, TextPacker)
+"""The jobs that only changes of mail give urgent work."""
+
 
 class BackgroundJobs:
     """The role of a process that runs the background jobs."""
@@ -78,6 +81,8 @@ class BackgroundJobs:
     def _start_job(self, job: BackgroundWorker) -> None:
         job.guard_items(self._services.store.stuck_items, self._services.storage.objects)
         job.database_clock = self._services.store.database_clock
+        if isinstance(job, _SLEEPING_JOBS):
+            job.work_feed = self._services.store.feed
         job.startService()
 
     def wake_uploader(self) -> None:
