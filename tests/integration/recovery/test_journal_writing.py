@@ -352,6 +352,23 @@ class JobTests(JournalCase):
         moments = snapshots.RisingMoments(0.0, iter([0.0, 10.0, 20.0]).__next__)
         self.assertEqual([moments.choose_moment(now, 0.0) for now in (1000.0, 5.0, 1021.0)], [1000.0, 1010.0, 1021.0])
 
+    async def test_moments_leave_out_a_leap_of_the_clock_until_it_is_trusted(self) -> None:
+        self.sql("INSERT INTO clock_watch (seen_at) VALUES (now() - interval '300 days')")
+        self.sql("UPDATE journal_position SET moment = moment - 300 * 86400")
+        writer = self.open_writer()
+        self.patch(writer, "_moments", snapshots.RisingMoments(0.0))
+
+        async def read_days_behind(subject: str) -> int:
+            await self.deliver(subject)
+            await writer.write_segment()
+            return self.sql("SELECT round((extract(epoch FROM now()) - moment) / 86400) FROM journal_position")[0][0]
+
+        self.assertEqual(await read_days_behind("unnoticed"), 300)
+        await self.store.database_clock.observe()
+        self.assertEqual(await read_days_behind("doubted"), 300)
+        self.sql("UPDATE clock_watch SET doubt_left = 0")
+        self.assertEqual(await read_days_behind("trusted"), 0)
+
     async def test_segment_waits_for_an_upload_only_until_its_oldest_change_is_an_interval_old(self) -> None:
         pauses: list[float] = []
         keeper = keeper_module.JournalKeeper(self.store, self.open_writer(), reactor=reactor, interval=50, keep=86_400)

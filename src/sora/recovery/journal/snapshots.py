@@ -26,8 +26,10 @@ from sora.recovery.journal import content
 from sora.recovery.journal.content import BlockKind, JournalBlock, JournalHeader
 from sora.recovery.journal.names import PARTS_PREFIX, BaseName, JournalPosition, SegmentName
 from sora.recovery.journal.secret_keys import SEALED_ROWS_NAME, derive_secret_key, name_key
+from sora.storage.interfaces.clock import JUMP_MIN
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.connection.statement import quote_identifier
+from sora.storage.postgres.maintenance.clock import TIME_WITHOUT_LEAP
 from sora.storage.postgres.maintenance.journal import TRANSACTION_NAME
 from sora.storage.postgres.schema import journal_tables
 from sora.storage.postgres.schema.journal_tables import DAILY_TABLES, EVERYTHING, SECRET_TABLES, RecordedTable
@@ -47,12 +49,13 @@ SET LOCAL lock_timeout = '5s'; SET LOCAL jit = off; SET LOCAL idle_in_transactio
 _LOCK: Final = "LOCK journal_position IN EXCLUSIVE MODE"
 # A partition that is attached after the snapshot would hide the rows that have moved into it.
 _LOCK_DAILY_TABLES: Final = f"LOCK {', '.join(DAILY_TABLES)} IN ACCESS SHARE MODE"
-_FACTS: Final = """
+_FACTS: Final = f"""
 SELECT extract(epoch FROM now())::float8, (SELECT max(version) FROM schema_version),
        (SELECT max(version) FROM schema_functions), (SELECT encode(value, 'hex') FROM keys WHERE name = 'catalogue'),
        (SELECT value FROM keys WHERE name = 'scram salts'), coalesce((SELECT name FROM own_cell), ''),
        position, timeline, layout, coalesce(weight, 0), coalesce(cardinality(attempts) > 0, false),
-       ARRAY(SELECT DISTINCT relation FROM journal_notes), coalesce(moment, 0)
+       ARRAY(SELECT DISTINCT relation FROM journal_notes), coalesce(moment, 0),
+       extract(epoch FROM {TIME_WITHOUT_LEAP})::float8
   FROM (SELECT) AS one LEFT JOIN journal_position ON true
 """
 _SEQUENCES: Final = """
@@ -91,7 +94,13 @@ class _Snapshot:
     has_attempts: bool
     noted: list[str]
     last_moment: float
+    time_without_leap: float
     tables: list[RecordedTable]
+
+    @property
+    def believed_time(self) -> float:
+        """A moment far ahead could never be taken back. But a leap may also correct a clock that was behind."""
+        return self.time_without_leap if self.time_without_leap > self.last_moment - JUMP_MIN else self.now
 
     @property
     def secret_key(self) -> bytes:
@@ -295,7 +304,7 @@ class SnapshotReader:
                 self._connection.rollback()
                 return None
             position = JournalPosition(0)
-            moment = self._moments.choose_moment(snapshot.now, snapshot.last_moment)
+            moment = self._moments.choose_moment(snapshot.believed_time, snapshot.last_moment)
             cursor.execute(
                 _ADD_ATTEMPT,
                 {"token": position.token, "recent": _RECENT_ATTEMPTS, "stored": stored_attempts, "moment": moment},
@@ -351,7 +360,7 @@ class SnapshotReader:
             if position is None and (snapshot.needs_timeline or snapshot.has_attempts):
                 self._connection.rollback()
                 return None
-            moment = self._moments.choose_moment(snapshot.now, snapshot.last_moment)
+            moment = self._moments.choose_moment(snapshot.believed_time, snapshot.last_moment)
             name = BaseName(position or JournalPosition.parse(snapshot.position or ""), moment)
             return BaseSnapshot(name, snapshot.timeline or "", snapshot.weight)
 

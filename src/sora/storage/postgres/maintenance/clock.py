@@ -35,6 +35,12 @@ INSERT INTO clock_watch AS w (seen_at) VALUES (now()) ON CONFLICT (is_single) DO
 
 FIND_DOUBT: Final = f"SELECT 1 FROM clock_watch AS w WHERE doubt_left > 0 OR {_HAS_JUMPED % {'elapsed': DOWNTIME_MAX}}"
 """Has a row while the clock is not trusted."""
+_LEAP_MIN: Final = "interval '20 days'"
+TIME_WITHOUT_LEAP: Final = f"""coalesce((
+    SELECT CASE WHEN now() - seen_at > {_LEAP_MIN} THEN seen_at
+                WHEN doubt_left > 0 AND jumped_to - jumped_from > {_LEAP_MIN} THEN now() - (jumped_to - jumped_from) END
+      FROM clock_watch), now())"""
+"""The time without a jump far ahead that is not trusted yet. A shorter one is more often a host that was off."""
 IS_SKIPPED: Final = f"""EXISTS (SELECT FROM clock_watch AS w WHERE w.doubt_left > 0
     AND {{moment}} BETWEEN w.jumped_from + make_interval(secs => {JUMP_MIN}) AND w.jumped_to - interval '10 minutes')"""
 """Whether a moment has passed only by a jump that is not trusted."""
