@@ -229,7 +229,7 @@ def plan_restore(situation: RestoreSituation, offer: StateOffer) -> RestorePlan:
     else:
         later_mail = LaterMail.EXPECTED
 
-    steps = []
+    steps: list[RestoreStep] = []
     if situation.target.loaded_moment != offer.state.moment:
         steps += _iterate_loading_steps(situation, offer)
     if wishes.is_rehearsal:

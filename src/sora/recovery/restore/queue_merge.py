@@ -255,7 +255,7 @@ class QueueMerge:
             return None
         raw = (await self._source.bodies.read_bodies([message.body]))[message.body.id]
         if not isinstance(raw, bytes):
-            if raw.temporary and not isinstance(raw, BodyMissing | Corrupt):
+            if not isinstance(raw, BodyMissing | Corrupt):
                 raise raw
             return None
         [described] = await self._site.describe([raw])
