@@ -65,7 +65,7 @@ class Backend:
     last_problem: str = ""
     """The reason of the latest failure."""
     is_silent: bool = False
-    """Whether the latest failure was the lack of any answer."""
+    """Whether no connection got any data during the latest check. One late answer to a client does not show that."""
     heard_at: float = -math.inf
     """When any connection last received data."""
     readiness: Readiness = READY
@@ -109,7 +109,6 @@ class Backend:
         """Count a failed connection; `proven`: another attempt would not help."""
         self.failures = max(self.failures + 1, FAILURES_MAX if proven else 0)
         self.last_problem = why
-        self.is_silent = proven
 
     def record_success(self) -> None:
         """Record that the backend greets."""

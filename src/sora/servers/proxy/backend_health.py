@@ -110,6 +110,7 @@ class BackendHealth:
             link = await aio.timeout(connecting, SILENCE_MAX, self._reactor, _make_silence_error)
         except BackendUnavailable as error:
             is_busy = error.proven and self._reactor.seconds() - backend.heard_at < SILENCE_MAX / 2
+            backend.is_silent = error.proven and not is_busy
             if not is_busy:
                 self._pool.record_failure(backend, error)
         else:

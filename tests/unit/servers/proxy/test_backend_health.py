@@ -14,7 +14,7 @@ from sora.net.outgoing import HostUnreachable
 from sora.net.timer_wheel import TimerWheel
 from sora.servers.proxy import pool
 from sora.servers.proxy.backend import REFUSING_TIME, Backend, BackendState
-from sora.servers.proxy.backend_connection import BackendConnection
+from sora.servers.proxy.backend_connection import BackendConnection, BackendUnavailable
 from sora.servers.proxy.backend_health import BackendHealth
 from sora.servers.proxy.imap_dialogue import ImapDialogue
 
@@ -127,6 +127,15 @@ class BackendHealthTests(SynchronousTestCase):
             self.link.dataReceived(b"a OK\r\n")
             self.wait(2)
             self.assert_routing(self.home, "")
+
+    def test_one_late_answer_of_a_busy_node_ends_no_other_sign_in_or_delivery(self) -> None:
+        waiting = self.successResultOf(self.connect())
+        self.pool.record_failure(self.home, BackendUnavailable("it does not answer", proven=True))
+        self.greetings[HOME] = b""
+        for _ in range(10):
+            self.link.dataReceived(b"a OK\r\n")
+            self.wait(2)
+        self.assertEqual((waiting in self.home.sessions, self.client.ending), (True, ""))
 
     def test_node_that_refuses_connections_may_finish_its_sessions(self) -> None:
         del self.greetings[HOME]
