@@ -99,6 +99,10 @@ class CompressionTests(unittest.TestCase):
         await self.inner.put(KEY, whole)
         self.assertEqual(await self.objects.get(KEY), b"short")
 
+    async def test_range_of_a_truncated_object_is_corrupt(self) -> None:
+        await self.inner.put(KEY, compress_body(BODY)[:-1])
+        await self.assertFailure(self.objects.get_range(KEY, 0, len(BODY)), Corrupt)
+
     async def test_missing_object_is_none(self) -> None:
         for reading in (self.objects.get(KEY), self.objects.get_range(KEY, 0, 1), self.objects.read_size(KEY)):
             self.assertIsNone(await reading)

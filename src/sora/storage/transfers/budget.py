@@ -35,7 +35,7 @@ SMALL_MESSAGE_MAX: Final = limits.WRITE_PIECE_MAX
 STALL_TIME: Final = 10.0
 """Seconds without any admission after which the next claim passes, because those before it may hang."""
 OVERDRAFT_FACTOR: Final = 4
-"""The multiple of the budget up to which claims pass in that way, and messages arrive while the disk is full."""
+"""The multiple of the budget up to which claims pass in that way, and which applies while the disk is full."""
 
 
 @attrs.define(eq=False)
@@ -147,7 +147,7 @@ class MessageMemory:
             return
         self._is_admitting = True
         try:
-            while self._admit_next(self.octets_max) or self._evict_next():
+            while self._admit_next() or self._evict_next():
                 pass
         finally:
             self._is_admitting = False
@@ -156,9 +156,11 @@ class MessageMemory:
         elif self._stall_timer is None and self._clock is not None:
             self._stall_timer = self._clock.callLater(STALL_TIME, self._pass_stalled)
 
-    def _admit_next(self, octets_max: int) -> bool:
+    def _admit_next(self, *, is_stalled: bool = False) -> bool:
         if not self._waiting:
             return False
+        lacks_spool = self._evictable and not self._can_evict
+        octets_max = OVERDRAFT_FACTOR * self.octets_max if is_stalled or lacks_spool else self.octets_max
         claim = min(self._waiting, key=lambda claim: claim.turn)
         if self.octets + claim.octets > octets_max and self.octets > self._spare_octets:
             return False
@@ -184,11 +186,13 @@ class MessageMemory:
         self._can_evict = is_evicted
         if is_evicted:
             self.remove_evictable(evict)
+        else:
+            self._admit_claims()
 
     def _pass_stalled(self) -> None:
         self._stall_timer = None
         self._can_evict = True
-        self._admit_next(OVERDRAFT_FACTOR * self.octets_max)
+        self._admit_next(is_stalled=True)
         self._admit_claims()
 
     def _stop_stall_timer(self) -> None:

@@ -5,7 +5,7 @@ from collections.abc import AsyncGenerator, Callable
 from functools import partial
 from typing import Any, Final
 
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import CancelledError, Deferred, fail
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -86,6 +86,14 @@ class AdmissionTests(BudgetCase):
         self.assert_empty()
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
+    def test_memory_that_comes_after_the_end_of_its_request_is_returned(self) -> None:
+        self.acquire(1)
+        with MemoryClaim(self.memory) as claim:
+            reserving = aio.start(claim.reserve(SIZE))
+        self.memory.release(SIZE)
+        self.successResultOf(reserving)
+        self.assert_empty()
+
     def test_requests_that_hang_are_passed_up_to_a_limit(self) -> None:
         claims = [self.acquire(account) for account in range(1, 9)]
         self.clock.pump([STALL_TIME] * 9)
@@ -129,14 +137,21 @@ class AnswerTests(BudgetCase):
             self.memory.release(SIZE)
             self.assert_empty()
 
-    def test_answer_stays_whole_if_the_disk_is_full(self) -> None:
+    def test_answers_stay_whole_if_the_disk_is_full_and_delay_others_only_beyond_a_limit(self) -> None:
         self.memory.spool = SpoolFile(free_min=2**62)
-        stream = self.finish(self.begin_answer())
+        streams = [self.finish(self.begin_answer()) for _ in range(OVERDRAFT_FACTOR)]
         waiting = self.acquire(2)
         self.run_spool()
         self.assertNoResult(waiting)
-        self.finish(self.read_rest(stream))
+        for stream in streams:
+            self.finish(self.read_rest(stream))
         self.successResultOf(waiting)
+
+    def test_answer_that_lost_blocks_for_lack_of_memory_fails_instead_of_ending_early(self) -> None:
+        stream = self.finish(self.begin_answer())
+        self.patch(self.memory, "spool_blocks", lambda _: fail(MemoryError()))
+        self.successResultOf(self.acquire(2))
+        self.failureResultOf(self.read_rest(stream), OSError)
 
 
 class UploadTests(BudgetCase):
@@ -159,6 +174,14 @@ class UploadTests(BudgetCase):
         incoming.close()
         self.failureResultOf(uploading, CancelledError)
         self.assert_empty()
+
+    def test_upload_that_lacks_octets_is_a_temporary_error(self) -> None:
+        incoming = IncomingMessage(self.memory)
+        self.finish(self.upload(incoming))
+        self.patch(self.memory.spool, "read_block", lambda _: b"")
+        reading = aio.start(incoming.read_all())
+        self.assert_empty()
+        self.failureResultOf(reading, StorageFull)
 
     def test_changed_spool_is_a_temporary_error(self) -> None:
         incoming = IncomingMessage(self.memory)
