@@ -17,6 +17,10 @@ _PATH_MAX: Final = 100
 """The length of a socket path in octets that every system accepts."""
 ANSWER_TIMEOUT: Final = 15.0
 """Seconds to wait for the answer. The server waits five seconds for its processes."""
+INTERNAL_ERROR: Final = "an internal error; it has been logged"
+_HUNG_UP: Final = "the server hung up"
+_FAULTS: Final = INTERNAL_ERROR, _HUNG_UP
+"""Unlike a refusal, these errors leave open whether a request concerned the server."""
 
 
 class ServerNotRunning(Temporary):
@@ -64,11 +68,11 @@ def send_control_request(
     Raises `ServerNotRunning` if none runs or one does not answer, and `ControlRequestRefused` if all refuse.
     """
     request_line = json.dumps(request.make_message(details)).encode() + b"\n"
-    replies: list[dict[str, Any]] = []
+    replies: dict[Path, dict[str, Any]] = {}
     missed: list[str] = []
     for path in _list_sockets(state):
         try:
-            replies.append(_exchange_lines(path, request_line, timeout))
+            replies[path] = _exchange_lines(path, request_line, timeout)
         except (FileNotFoundError, ConnectionRefusedError):
             continue
         except PermissionError:
@@ -77,14 +81,16 @@ def send_control_request(
             missed.append(f"no server answers at {path}: {error.strerror or error}")
         if request.is_for_one_server:
             break
+    if len(replies) > 1:
+        missed += [f"{path}: {reply['error']}" for path, reply in replies.items() if reply.get("error") in _FAULTS]
     if missed:
         raise ServerNotRunning("; ".join(missed) + ("; the other servers of this host were reached" if replies else ""))
     if not replies:
         raise ServerNotRunning(f"the server does not run: nothing listens at {state / SOCKET_NAME}")
     # A plugin refuses what concerns only the others, such as a backend of another protocol.
-    if all("error" in reply for reply in replies):
-        raise ControlRequestRefused(str(replies[0]["error"]))
-    return [answer for reply in replies for answer in reply.get("answers", ())]
+    if all("error" in reply for reply in replies.values()):
+        raise ControlRequestRefused(str(next(iter(replies.values()))["error"]))
+    return [answer for reply in replies.values() for answer in reply.get("answers", ())]
 
 
 def _list_sockets(state: Path) -> list[Path]:
@@ -101,7 +107,8 @@ def _exchange_lines(path: Path, request_line: bytes, timeout: float | None) -> A
         line.connect(pinned)
         line.sendall(request_line)
         with line.makefile("rb") as answers:
-            return json.loads(answers.readline() or b'{"error": "the server hung up"}')
+            answer = answers.readline()
+    return json.loads(answer) if answer.endswith(b"\n") else {"error": _HUNG_UP}
 
 
 def find_server_problem(state: Path) -> str | None:

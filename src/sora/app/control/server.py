@@ -16,7 +16,7 @@ from twisted.protocols.basic import LineOnlyReceiver
 
 from sora import aio
 from sora.aio import Reactor
-from sora.app.control.client import SOCKET_NAME, shorten_socket_path
+from sora.app.control.client import INTERNAL_ERROR, SOCKET_NAME, shorten_socket_path
 from sora.core.errors import ConfigurationInvalid, SoraError
 from sora.core.listening import UnixAddress
 from sora.net import listeners
@@ -94,7 +94,7 @@ class _ControlRequest(LineOnlyReceiver):
             answer = {"error": str(error)}
         except Exception:  # noqa: BLE001  the boundary: nothing above it would show the reason
             self._server.log.failure("a request of sora-admin failed", event="errand-broke")
-            answer = {"error": "an internal error; it has been logged"}
+            answer = {"error": INTERNAL_ERROR}
         if self.transport is not None:
             self.transport.write(json.dumps(answer).encode() + b"\n")
             self.transport.loseConnection()
