@@ -82,7 +82,7 @@ class BackgroundWorker(Service):
         self._round: Deferred[bool] | None = None
         self._timer: IDelayedCall | None = None
         self._wake_timer: IDelayedCall | None = None
-        self._subscriptions: list[Callable[[], None] | None] = []
+        self._feed_unsubscribers: list[Callable[[], None] | None] = []
         self._failures = metrics.JOB_FAILURES.labels(name)
 
     def guard_items(self, stuck: StuckItemStore, objects: ObjectStore) -> None:
@@ -105,18 +105,18 @@ class BackgroundWorker(Service):
 
     def startService(self) -> None:
         """Start with a round at once, and follow announcements of new work."""
-        self._subscriptions = [self.subscribe_to_feed()]
+        self._feed_unsubscribers = [self.subscribe_to_feed()]
         if self.work_feed is not None:
-            self._subscriptions.append(self.work_feed.subscribe_to_all(self._end_sleep, urgency=FeedUrgency.SOON))
+            self._feed_unsubscribers.append(self.work_feed.subscribe_to_all(self._end_sleep, urgency=FeedUrgency.SOON))
         super().startService()  # type: ignore[no-untyped-call]
         self._start_round()
 
     def stopService(self) -> "Deferred[None]":
         """Cancel the running round and return when it has ended."""
         super().stopService()  # type: ignore[no-untyped-call]
-        for unsubscribe in filter(None, self._subscriptions):
+        for unsubscribe in filter(None, self._feed_unsubscribers):
             unsubscribe()
-        self._subscriptions = []
+        self._feed_unsubscribers = []
         self._cancel_timer()
         if self._wake_timer is not None and self._wake_timer.active():
             self._wake_timer.cancel()
