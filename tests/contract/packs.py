@@ -2,6 +2,7 @@
 
 from typing import Any
 
+import attrs
 from twisted.internet.task import Clock
 
 from sora.config.storage import CleanupSection
@@ -11,11 +12,13 @@ from sora.jobs.collect import Collector
 from sora.jobs.packing import BodyPacker
 from sora.mail.reading.body_reader import CachedBodyReader
 from sora.recovery.storage_check import StorageCheck
+from sora.storage.compressing import CompressingObjectStore
+from sora.storage.compression import COMPRESSED_MARK
 from sora.storage.interfaces.model import BodyRef, ClaimedUpload, FetchWant, NewMailbox
 from sora.storage.packing import PackingObjectStore
 from sora.storage.packs import PackMove, find_object_name, find_slot, is_pack_key, make_pack_key
 from tests.contract.base import StoreContract
-from tests.contract.mail import message, new_message
+from tests.contract.mail import message, new_body, new_message
 from tests.findings import iterate_findings
 from tests.memory_objects import MemoryObjects
 
@@ -186,6 +189,22 @@ class PacksContract(StoreContract):
         await self.check_all_readable()
         await self.objects.delete(await self.packs())
         self.assertFalse(await StorageCheck(self.store.checks, self.objects, now=Clock().seconds).repair(found[0]))
+
+    async def test_check_reads_a_compressed_body_only_if_its_pack_is_too_short(self) -> None:
+        await self.pack(await self.store.bodies.claim_uploads(10, LEASE))
+        body = new_body(message("compressed" * 50))
+        body = attrs.evolve(body, object_key=body.object_key + COMPRESSED_MARK)
+        await self.insert(new_message(self.inbox, body=body))
+        objects = CompressingObjectStore(self.objects, Clock())
+        await self.pack(await self.store.bodies.claim_uploads(10, LEASE), BodyPacker(self.store.bodies, objects))
+        check = StorageCheck(self.store.checks, objects, now=Clock().seconds)
+        no_reading = self.patch(self.objects, "get_range", lambda *_: self.fail("the listing is enough"))
+        self.assertEqual([finding async for finding in iterate_findings(check)], [])
+        no_reading.restore()
+        slot = find_slot((await self.refs())[7].object_key)
+        await objects.put(slot.pack, (await objects.get(slot.pack))[: slot.start + slot.length - 1])
+        [finding] = [finding async for finding in iterate_findings(check)]
+        self.assertIn("cut short", finding.detail)
 
     async def test_bodies_in_the_intact_part_of_a_truncated_pack_can_still_be_read(self) -> None:
         await self.pack(await self.store.bodies.claim_uploads(10, LEASE))

@@ -16,6 +16,7 @@ from sora.recovery.catalogue import layout, remains
 from sora.recovery.journal.names import JOURNAL_PREFIX
 from sora.recovery.states import DatabaseState, explain_state, find_state
 from sora.storage import packs
+from sora.storage.compression import is_compressed_key
 from sora.storage.interfaces.checks import CheckFinding, CheckStore, IdSlice
 from sora.storage.interfaces.descriptions import DescriptionStore
 from sora.storage.interfaces.journal import JournalStore
@@ -287,6 +288,9 @@ class StorageCheck:
         if size is None:
             detail = f"the object store has no such object; {ref.size} octets are lost"
             return CheckFinding("object-missing", label, detail, (ref.id,))
+        if size != ref.size and is_compressed_key(ref.object_key):
+            detail = f"the compressed object is cut short or damaged; the body has {ref.size} octets"
+            return CheckFinding("object-size", label, detail, (ref.id,))
         if size < ref.size or (size > ref.size and not self._sealed):
             return CheckFinding("object-size", label, f"the object has {size} octets, the body {ref.size}", (ref.id,))
         return None
@@ -297,8 +301,11 @@ class StorageCheck:
 
 
 def _find_listed_size(ref: BodyRef, sizes: dict[str, int]) -> int | None:
-    """Return the size of a body according to a listing; None if it is not listed."""
+    """Return the size of a body according to a listing; None if the listing does not show it."""
     slot = find_slot(ref.object_key)
+    is_compressed = is_compressed_key(ref.object_key)
     if slot is None:
-        return sizes.get(ref.object_key)
-    return slot.length if sizes.get(slot.pack, 0) >= slot.start + slot.length else None
+        return None if is_compressed else sizes.get(ref.object_key)
+    if sizes.get(slot.pack, 0) < slot.start + slot.length:
+        return None
+    return ref.size if is_compressed else slot.length
