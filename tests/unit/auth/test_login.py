@@ -946,6 +946,15 @@ class SimultaneousGuessTests(LoginTestCase):
         self.successResultOf(self.sign_in())
         self.assertEqual(self.hashing.verified, 1)
 
+    def test_right_guess_that_is_hashed_after_a_block_does_not_make_a_home(self) -> None:
+        attempts = [*(self.sign_in(password=f"guess {number}") for number in range(20)), self.sign_in()]
+        for attempt in attempts:
+            attempt.cancel()
+            self.failureResultOf(attempt)
+        self.hashing.release()
+        self.assertFalse(self.throttle.has_signed_in_from(USER, PEER))
+        self.refusal()
+
     def test_waiting_password_of_a_client_that_left_is_hashed_only_if_the_name_has_tried_others(self) -> None:
         hashed = []
         for password in ("secret", "secret", "guess"):
