@@ -191,6 +191,8 @@ class ChildServer:
             self.roles.storage = await self._open_storage(orders)
         await self.roles.start(orders.configuration, self._make_plan(orders))
         ReactorWatchdog(self._reactor).startService()
+        if orders.slot == process_channel.JOBS_SLOT:
+            memory_tuning.return_large_blocks(min_size=memory_tuning.LARGE_BODY_MIN)
         memory_tuning.MemoryTrimmer(self._reactor).startService()
 
     async def _open_storage(self, orders: process_channel.ChildOrders) -> "OpenStorage":

@@ -28,6 +28,7 @@ from sora.storage.interfaces.leases import LeaseStore
 from sora.storage.interfaces.mail_store import BodySource
 from sora.storage.interfaces.texts import TextStore, WaitingAttachments
 from sora.storage.text_packs import BodyTexts
+from sora.storage.transfers.budget import MemoryClaim, MessageMemory
 
 log = Logger()
 
@@ -57,6 +58,7 @@ class AttachmentExtractor(BackgroundWorker):
         reader: TextReader,
         packer: TextPacker,
         clock: IReactorTime,
+        memory: MessageMemory | None = None,
     ) -> None:
         super().__init__(_NAME, clock=clock, interval=_INTERVAL, backoff_max=300.0)
         self._texts = texts
@@ -65,6 +67,7 @@ class AttachmentExtractor(BackgroundWorker):
         self._attachments = attachments
         self._reader = reader
         self._packer = packer
+        self._memory = memory or MessageMemory()
         self._holder = secrets.token_hex(8)
         self._report_at = 0.0
         self._served: deque[AccountId] = deque(maxlen=_BODIES_AT_ONCE)
@@ -99,17 +102,27 @@ class AttachmentExtractor(BackgroundWorker):
         batch: dict[BodyId, BodyTexts] = {}
         end = self._clock.seconds() + _BATCH_SECONDS
         for portion in split_sizes([one.body.size for one in waiting], _READ_OCTETS):
-            raws = await self._bodies.read_bodies([one.body for one in waiting[portion]])
-            for one in waiting[portion]:
-                if one.account in self._served:
-                    self._served.remove(one.account)
-                self._served.append(one.account)
-                extract = partial(self._extract_body, one, raws.pop(one.body.id), lease, batch)
-                await self.guard.attempt([f"body {one.body.id}"], extract)
-                is_full = sum(texts.size for texts in batch.values()) > _BATCH_OCTETS
-                if self._unavailable or is_full or self._clock.seconds() > end:
-                    return batch
+            with MemoryClaim(self._memory) as claim:
+                await claim.reserve(sum(one.body.size for one in waiting[portion]))
+                if await self._extract_portion(waiting[portion], lease, batch, end):
+                    break
         return batch
+
+    async def _extract_portion(
+        self, portion: Sequence[WaitingAttachments], lease: HeldLease, batch: dict[BodyId, BodyTexts], end: float
+    ) -> bool:
+        """Read bodies together, extract their texts until the time `end`, and tell whether the batch is complete."""
+        raws = await self._bodies.read_bodies([one.body for one in portion])
+        for one in portion:
+            if one.account in self._served:
+                self._served.remove(one.account)
+            self._served.append(one.account)
+            extract = partial(self._extract_body, one, raws.pop(one.body.id), lease, batch)
+            await self.guard.attempt([f"body {one.body.id}"], extract)
+            is_full = sum(texts.size for texts in batch.values()) > _BATCH_OCTETS
+            if self._unavailable or is_full or self._clock.seconds() > end:
+                return True
+        return False
 
     async def _pack_account(
         self, waiting: Sequence[WaitingAttachments], batch: Mapping[BodyId, BodyTexts], account: AccountId

@@ -18,6 +18,7 @@ from sora.storage.interfaces.leases import LeaseStore
 from sora.storage.interfaces.mail_store import BodyReader
 from sora.storage.interfaces.model import BodyRef
 from sora.storage.interfaces.outlines import OutlineRule, OutlineStore
+from sora.storage.transfers.budget import MemoryClaim, MessageMemory
 
 _NAME: Final = "outlines"
 _INTERVAL: Final = 5.0
@@ -42,12 +43,14 @@ class Outliner(BackgroundWorker):
         background: BackgroundRunner,
         clock: IReactorTime,
         min_size: int,
+        memory: MessageMemory | None = None,
     ) -> None:
         super().__init__(_NAME, clock=clock, interval=_INTERVAL, backoff_max=600.0)
         self._outlines = outlines
         self._leases = leases
         self._bodies = bodies
         self._background = background
+        self._memory = memory or MessageMemory()
         self._rule = OutlineRule(OUTLINE_VERSION, min_size)
         self._holder = secrets.token_hex(8)
         self._horizon: BodyId | None = None
@@ -94,7 +97,9 @@ class Outliner(BackgroundWorker):
             if lease is None:
                 return False
             for ref in refs:
-                await self.guard.attempt([f"{_ITEM_PREFIX}{ref.id}"], partial(self._read_and_outline, ref))
+                with MemoryClaim(self._memory) as claim:
+                    await claim.reserve(ref.size)
+                    await self.guard.attempt([f"{_ITEM_PREFIX}{ref.id}"], partial(self._read_and_outline, ref))
         return True
 
     async def _read_and_outline(self, ref: BodyRef) -> None:

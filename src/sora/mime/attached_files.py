@@ -53,8 +53,11 @@ def list_files(raw: bytes) -> list[AttachedFile]:
         if part.is_multipart or part.is_message or _WITHOUT_WORDS.match(media_type):
             continue
         if name or part.disposition or not media_type.startswith("text/"):
+            beginning = raw[part.body_start : min(part.body_start + _SNIFFED, part.end)]
+            if _PICTURE.match(decode.decode_transfer_encoding(beginning, part.encoding)):
+                continue
             data = decode.decode_transfer_encoding(raw[part.body_start : part.end], part.encoding)
-            if data and not _PICTURE.match(data):
+            if data:
                 files.append(AttachedFile(index, media_type, find_part_charset(part, data), is_text(part), data))
     return files
 

@@ -3,7 +3,7 @@
 import binascii
 import codecs
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from typing import Final
 
@@ -220,6 +220,19 @@ def decode_base64(data: bytes) -> bytes:
         if rest == 1:
             valid_characters = valid_characters[:-1]
         return binascii.a2b_base64(valid_characters + b"=" * (-len(valid_characters) % 4))
+
+
+def measure_base64_pieces(pieces: Iterable[bytes]) -> list[int] | None:
+    """Return the decoded size of each piece; None if a piece ends within a group, or text follows the padding."""
+    sizes = []
+    has_ended = False
+    for piece in pieces:
+        text, padding, rest = piece.partition(b"=")
+        if has_ended or rest.strip(b"= \t\r\n"):
+            return None
+        has_ended = bool(padding) or len(text.translate(None, _NOT_BASE64)) % 4 != 0
+        sizes.append(len(decode_base64(piece)))
+    return sizes
 
 
 def _cut_behind_padding(data: bytes) -> bytes:

@@ -16,7 +16,7 @@ from blake3 import blake3
 
 from sora.core.limits import HEADER_STORED_MAX, OUTLINE_PARTS_SIZE_MAX
 from sora.mime import description, headers
-from sora.mime.decode import decode_transfer_encoding
+from sora.mime.decode import decode_transfer_encoding, measure_base64_pieces
 from sora.mime.parse import MimePart, ParsedMessage, number_parts, parse_message
 from sora.mime.wrapped import is_wrapped_message
 
@@ -140,6 +140,10 @@ def _cut_segments(raw: bytes, part: MimePart) -> PartSegments:
     while 0 < (bound := raw.find(b"\n", bounds[-1] + BLOCK_SIZE, part.end) + 1) < part.end:
         bounds.append(bound)
     bounds.append(part.end)
+    # The comparison below needs twice the part's size in memory.
+    encoded_pieces = (raw[start:end] for start, end in pairwise(bounds))
+    if part.encoding.lower() == b"base64" and (sizes := measure_base64_pieces(encoded_pieces)):
+        return PartSegments(tuple(bounds), (0, *accumulate(sizes)))
     decoded = decode_transfer_encoding(raw[part.body_start : part.end], part.encoding)
     if len(bounds) > 2:
         pieces = [decode_transfer_encoding(raw[start:end], part.encoding) for start, end in pairwise(bounds)]

@@ -13,6 +13,7 @@ from sora.mail.reading.outline_maker import OutlineMaker
 from sora.mail.reading.part_reader import run_at_once
 from sora.mime.outline import decode_outline
 from sora.storage.interfaces.model import BodyRef
+from sora.storage.transfers.budget import SMALL_MESSAGE_MAX, MessageMemory
 from tests.contract.mail import new_message
 from tests.unit.mail.fixture import MailFixture, RecordingProxy
 
@@ -37,8 +38,15 @@ class OutlineCase(unittest.SynchronousTestCase):
 class OutlinerTests(OutlineCase):
     def make_job(self, background: Any = run_at_once) -> Outliner:
         store, self.reader = self.store, RecordingProxy(self.fixture.reader)
+        self.memory = MessageMemory()
         job = Outliner(
-            store.outlines, store.leases, self.reader, background=background, clock=store.clock, min_size=100
+            store.outlines,
+            store.leases,
+            self.reader,
+            background=background,
+            clock=store.clock,
+            min_size=100,
+            memory=self.memory,
         )
         job.guard_items(store.stuck_items, self.fixture.objects)
         return job
@@ -58,6 +66,16 @@ class OutlinerTests(OutlineCase):
         self.store.sql("DELETE FROM body_outlines")
         self.work_until_pause(self.make_job())
         self.assertEqual(self.reader.calls, [])
+
+    def test_large_body_is_not_read_while_another_job_has_the_memory(self) -> None:
+        self.store_body(SMALL_MESSAGE_MAX + 1)
+        job = self.make_job()
+        self.memory.acquire(self.memory.octets_max)
+        ended = start(job.step())
+        self.assertEqual(self.reader.calls, [])
+        self.memory.release(self.memory.octets_max)
+        self.successResultOf(ended)
+        self.assertEqual((self.list_outlined_sizes(), self.memory.octets), ([SMALL_MESSAGE_MAX + 1], 0))
 
     def test_new_body_is_left_to_its_process_for_one_pause(self) -> None:
         self.work_until_pause(job := self.make_job())

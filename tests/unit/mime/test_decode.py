@@ -1,8 +1,11 @@
 """Encoded words as programs write them, the wrong ones too (RFC 2047)."""
 
+from itertools import product
+
 from twisted.trial import unittest
 
 from sora.mime import decode
+from sora.mime.decode import decode_base64, measure_base64_pieces
 from sora.mime.describe import make_description
 
 
@@ -67,3 +70,13 @@ class TransferEncodingTests(unittest.SynchronousTestCase):
             decode.decode_transfer_encoding(b"aGVsbG8=\r\n\r\n-- \r\nsent by a list\r\n", b"base64"), b"hello"
         )
         self.assertEqual(decode.decode_transfer_encoding(b"=aGVs=bG8\r\n=!text!", b"base64"), b"hello")
+
+
+class Base64PieceTests(unittest.SynchronousTestCase):
+    def test_pieces_that_have_sizes_decode_as_the_whole(self) -> None:
+        texts = (b"", b"QUJD", b"Q", b"QU", b"QU*J", b"QQ==", b"QQ=", b"Q=", b"=", b"QUI=QUJD", b"QU JD")
+        for pieces in product([text + b"\r\n" for text in texts], repeat=3):
+            if (sizes := measure_base64_pieces(pieces)) is not None:
+                decoded = list(map(decode_base64, pieces))
+                self.assertEqual((b"".join(decoded), list(map(len, decoded))), (decode_base64(b"".join(pieces)), sizes))
+        self.assertEqual(measure_base64_pieces([b"QUJD\r\n", b"QQ==\r\n"]), [3, 1])

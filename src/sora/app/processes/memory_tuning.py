@@ -17,6 +17,9 @@ one, which costs 5 % of a sign-in.
 """
 TRIM_INTERVAL: Final = 20.0
 """Seconds between two returns of free memory, which take about a millisecond."""
+LARGE_BODY_MIN: Final = 4_194_304
+"""Octets from which the jobs process returns a block at once. Reusing smaller ones saves page faults."""
+_M_TRIM_THRESHOLD: Final = -1
 _M_MMAP_THRESHOLD: Final = -3
 _M_ARENA_MAX: Final = -8
 _USUAL_THRESHOLD: Final = gc.get_threshold()
@@ -53,14 +56,15 @@ def unfreeze_objects() -> None:
     gc.set_threshold(*_USUAL_THRESHOLD)
 
 
-def return_large_blocks() -> None:
-    """Let glibc return each large block at once, for a command that passes a whole database through its threads.
+def return_large_blocks(min_size: int = 131_072) -> None:
+    """Let glibc return each large block at once, for a process that passes many bodies or a whole database on.
 
     By default it raises that threshold with each such block, and the heap of each thread then keeps them (mallopt(3)).
     """
     if (set_option := getattr(ctypes.CDLL(None), "mallopt", None)) is not None:
         set_option(_M_ARENA_MAX, 1)
-        set_option(_M_MMAP_THRESHOLD, 131_072)
+        set_option(_M_MMAP_THRESHOLD, min_size)
+        set_option(_M_TRIM_THRESHOLD, min_size)
 
 
 class MemoryTrimmer(Service):

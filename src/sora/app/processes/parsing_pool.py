@@ -307,11 +307,12 @@ class ParsingPool:
         """Copy data out of shared memory, and let the reactor run between pieces."""
         if size <= COPY_PIECE_MAX:
             return os.pread(descriptor, size, 0)
-        pieces = []
+        # Joining the pieces would need their memory twice.
+        whole = io.BytesIO()
         for at in range(0, size, COPY_PIECE_MAX):
-            pieces.append(os.pread(descriptor, min(COPY_PIECE_MAX, size - at), at))
+            whole.write(os.pread(descriptor, min(COPY_PIECE_MAX, size - at), at))
             await aio.sleep(self._reactor, 0.0)
-        return b"".join(pieces)
+        return whole.getvalue()
 
     # ------------------------------------------------------------ processes
 

@@ -275,7 +275,14 @@ def _make_search_jobs(services: ServerServices, bodies: BodySource, texts: TextR
             run_in_thread=partial(run_in_own_thread, clock),
         )
         extractor = AttachmentExtractor(
-            store.texts, store.leases, bodies, attachments=attachments, reader=texts, packer=packer, clock=clock
+            store.texts,
+            store.leases,
+            bodies,
+            attachments=attachments,
+            reader=texts,
+            packer=packer,
+            clock=clock,
+            memory=services.job_memory,
         )
         yield _add_pacer(extractor, clock)
 
@@ -301,6 +308,7 @@ def _make_description_jobs(services: ServerServices) -> Iterator[BackgroundWorke
             background=services.parsing.run,
             clock=services.reactor,
             min_size=outlines.min_size,
+            memory=services.job_memory,
         )
         yield _add_pacer(outliner, services.reactor)
 

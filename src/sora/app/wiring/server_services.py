@@ -92,6 +92,11 @@ class ServerServices(ProcessServices):
         spool = SpoolFile(self.configuration.embedded.state, section.spool_min_free)
         return MessageMemory(section.message_memory, spool=spool, run_on_spool=thread.run, clock=self.reactor)
 
+    @cached_property
+    def job_memory(self) -> MessageMemory:
+        """The budget for the bodies that jobs read. It is separate, so that no client waits for a job."""
+        return MessageMemory(self.configuration.limits.message_memory, clock=self.reactor)
+
     # ------------------------------------------------------------ accounts
 
     @cached_property
