@@ -12,8 +12,9 @@ from sora.aio import Reactor
 from sora.cluster.members import MemberClaim
 from sora.cluster.sealed_messenger import SealedMessenger
 
-QUESTION: Final = "question"
-ANSWER: Final = "answer"
+QUESTION: Final = "query"
+ANSWER: Final = "query result"
+"""These names must differ from those of `MembershipMessageKind`."""
 ANSWER_TIMEOUT: Final = 3.0
 """Seconds to wait for another node."""
 

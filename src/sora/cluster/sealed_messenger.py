@@ -22,6 +22,8 @@ WAITING_MAX: Final = 20
 REJECTIONS_MIN: Final = 3
 REJECTION_TIME: Final = 30.0
 """So many rejections within so many seconds are taken for a node with wrong settings, and not for a port scan."""
+NEWCOMER_TIME: Final = 30.0
+"""Seconds for which a sender is remembered. The first answer to it is lost, because the connection is not open yet."""
 HELLO: Final = "hello"
 WELCOME: Final = "welcome"
 
@@ -49,6 +51,7 @@ class SealedMessenger:
         self._sockets = ClusterSockets(reactor, keys, self._receive, lambda: self._count_dropped(SealFlaw.STRANGER))
         self._clock = reactor
         self._rejected_at: deque[float] = deque(maxlen=REJECTIONS_MIN)
+        self._heard_at: dict[str, float] = {}
         self._runs: dict[str, bytes] = {}
         self._waiting: dict[str, deque[MessageContent]] = {}
 
@@ -71,7 +74,10 @@ class SealedMessenger:
         self._sockets.close(linger=200)
 
     def forget_others(self, addresses: set[str]) -> None:
-        """Forget all nodes except those with these addresses."""
+        """Forget all nodes except those with these addresses, and those that may be about to join."""
+        since = self._clock.seconds() - NEWCOMER_TIME
+        self._heard_at = {address: moment for address, moment in self._heard_at.items() if moment > since}
+        addresses = addresses | self._heard_at.keys()
         self._sockets.close_others(addresses)
         for table in (self._runs, self._waiting):
             for address in table.keys() - addresses:
@@ -110,6 +116,7 @@ class SealedMessenger:
         if not isinstance(content, list) or len(content) < 2 or not isinstance(content[1], str):
             raise SealedMessageRefused(SealFlaw.MALFORMED)
         home = content[1]
+        self._heard_at[home] = self._clock.seconds()
         if not opened.is_for_this_run:
             # The message may be a repeated old one. Its sender, if it is alive, learns our run from the answer.
             echoed_fields = content[2:3] if content[0] == HELLO else []

@@ -9,6 +9,7 @@ from twisted.internet import reactor as default_reactor
 from twisted.trial import unittest
 
 from sora import aio
+from sora.cluster import node as node_module
 from sora.cluster.kinds import KICK
 from sora.cluster.ledger import ClusterFact
 from sora.cluster.members import MemberState
@@ -120,6 +121,14 @@ class ClusterTests(unittest.TestCase):
         await self.until(self.know_each_other)
         # A node that had only fallen silent would count as dead.
         self.assertEqual([node.membership.others["node-2"].claim.state for node in self.nodes], [MemberState.LEFT] * 2)
+
+    @long_test
+    async def test_node_joins_although_its_peer_tidies_up_between_any_two_of_its_greetings(self) -> None:
+        self.patch(node_module, "COMPARE_INTERVAL", 0.0)
+        self.start("node-1")
+        self.start("node-2")
+        await self.until(self.know_each_other)
+        self.assertEqual(self.nodes[1].list_joining_troubles(), [])
 
     async def test_invalid_cluster_messages_are_dropped_and_counted(self) -> None:
         node = self.start("node-1")
