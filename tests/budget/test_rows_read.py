@@ -158,7 +158,7 @@ class RowsReadTests(DatabaseTests):
 
     async def test_query_for_mailbox_changes_reads_few_rows_even_after_a_database_crash(self) -> None:
         await self.add_flag([1])
-        self.sql("TRUNCATE unbroken; SELECT modseqs_secured()")
+        self.sql("TRUNCATE unbroken; SELECT begin_epoch_if_needed()")
         await self.add_flag([2])
         await self.assert_cheap_refresh(self.start, [1, 2])
 

@@ -29,7 +29,7 @@ NOT_STEPS = {
         "messages search; migrate down; relay destinations; web-server"
     ),
     "sets a host up or probes it; tests/documentation runs it with Postfix": (
-        "quickstart; doctor; dkim activate; dkim prepare; domains remove"
+        "quickstart; dkim activate; dkim prepare; domains remove"
     ),
     "changes the schema, which is always the newest here; tests/faults/test_case_migration.py has upgrades": (
         "migrate force; migrate up"

@@ -87,7 +87,7 @@ _SUMMARIES: Final = {
     "cluster": "Show the nodes of the cluster, and leave it.",
     "completion": "Print a completion script for a shell. Store it in a file, because printing it loads all commands.",
     "config": "Check and show the configuration.",
-    "connections": "List and end connections to the running server.",
+    "connections": "List and end connections on all nodes of the cluster.",
     "credentials": "Manage app passwords and other passwords of accounts.",
     "deliver": "Deliver a message from a file or standard input, with an answer for each recipient.",
     "describe": "Renew descriptions of messages that were made by an earlier version.",

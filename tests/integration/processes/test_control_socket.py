@@ -39,6 +39,8 @@ class ControlSocketTests(unittest.TestCase):
             return [[ENTRY], [{**ENTRY, "blocked": 0.0, "delay": 1.0}, WAITING]]
         if request["errand"] == "throttle clear":
             return [None, None]
+        if request["errand"] == "impairment":
+            return [""]
         if request["errand"] == "health":
             return [self.trouble]
         raise ValueError("unheard of") if request["errand"] == "nonsense" else KeyError("a bug")

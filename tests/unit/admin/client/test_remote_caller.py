@@ -5,6 +5,7 @@ import os
 from types import SimpleNamespace
 from typing import Any
 
+import attrs
 from twisted.internet.error import ConnectionDone
 from twisted.python.failure import Failure
 
@@ -12,8 +13,9 @@ from sora.admin.client import patient_caller
 from sora.admin.client.remote_caller import RemoteOperationCaller
 from sora.app.wiring.state_directory import NothingKept
 from sora.auth.networks import LOOPBACK
-from sora.core.errors import Impossible, StoreInterrupted
+from sora.core.errors import StoreInterrupted
 from sora.recovery.storage_check import StorageCheck
+from sora.servers.admin_api.caller import EnabledFeatures
 from sora.servers.admin_api.calls import WRONG_KEY_DELAY
 from sora.servers.http.connection_limits import HttpConnectionLimits
 from sora.servers.http.server import ApiFactory
@@ -108,6 +110,7 @@ class ClusterTests(RemoteCliTestCase):
             "state": "alive",
             "leads": True,
             "answers_here": True,
+            "readiness": "ready",
         }
         self.api.worker_replies = {"cluster status": [self.status], "cluster members": [[self.member]]}
 
@@ -120,13 +123,10 @@ class ClusterTests(RemoteCliTestCase):
         self.assertEqual(self.asked[-1], "POST /api/v1/cluster/leave")
 
     def test_health_command_shows_the_cluster_of_that_server(self) -> None:
-        self.assertRegex(self.run_ok("health"), "cluster +on; 2 other nodes; leader: one")
-
-        async def refuse(*_: Any) -> Any:
-            raise Impossible("this server is in no cluster")
-
-        self.patch(self.api, "ask", refuse)
         self.assertRegex(self.run_ok("health"), "cluster +off")
+        services = attrs.evolve(self.api.services, configured=EnabledFeatures((), {"cluster": True}))
+        self.patch(self.api, "make_services", lambda: services)
+        self.assertRegex(self.run_ok("health"), "cluster +on; 2 other nodes; leader: one")
 
 
 class RefusalTests(RemoteCliTestCase):

@@ -16,15 +16,15 @@ class RunningApiTests(ApiTestCase):
     def test_admin_api_lists_the_connections_of_all_processes(self) -> None:
         one = {"total": 1, "connections": [ANN]}
         self.worker_replies["connections list"] = [one, None, {**one, "total": 1_001}]
-        listed = {"connections": [ANN, ANN], "total": 1_002, "complete": False}
-        self.assertEqual(self.call_ok("GET", "/connections"), listed)
+        listed = {"connections": [{**ANN, "node": ""}] * 2, "complete": False, "missing_nodes": ["mx.example.org"]}
+        self.assertEqual(self.call_ok("GET", "/connections"), {**listed, "total": 1_002})
         self.assertEqual(len(self.call_ok("GET", "/connections?limit=1&email=a@example.org")["connections"]), 1)
         self.call_ok("GET", "/connections", key=self.key("tenant", domain="example.net"))
         self.refused(404, "GET", "/connections?email=ann@example.org", key="tenant")
         self.refused(422, "GET", "/connections?protocol=smtp")
         self.call_ok("GET", "/connections?protocol=imap&address=192.0.2.7/24")
         told = self.call_ok("GET", "/connections/user/a@example.org")
-        self.assertEqual(told, {"email": "ann@example.org", "connections": [ANN, ANN], "count": 1_002})
+        self.assertEqual(told, {"email": "ann@example.org", **listed, "count": 1_002})
         whose = [
             {},
             {"name": "ann@example.org"},
@@ -37,7 +37,7 @@ class RunningApiTests(ApiTestCase):
     def test_admin_api_sums_the_connection_counts_of_all_processes(self) -> None:
         self.worker_replies["connections count"] = [{"imap": 2}, {"imap": 1, "pop3": 4}]
         counted = {"imap": 3, "pop3": 4, "managesieve": 0, "http": 0}
-        told = {"total_connections": 7, "connections_by_protocol": counted, "complete": True}
+        told = {"total_connections": 7, "connections_by_protocol": counted, "complete": True, "missing_nodes": []}
         self.assertEqual(self.call_ok("GET", "/connections/stats"), told)
         self.worker_replies["connections count"] = [{"imap": 2}, None]
         self.assertFalse(self.call_ok("GET", "/connections/stats")["complete"])
