@@ -78,6 +78,8 @@ class JournalHeader:
     sequences: dict[str, int]
     columns: dict[str, list[str]] = attrs.Factory(dict)
     """The columns of each table that it has. A timeline has the same throughout. Segments of schema 92 lack this."""
+    clock: float | None = None
+    """What the clock of the database showed. Around a jump, the moment in the key differs. Earlier releases lack it."""
     timeline: str = ""
     """In a base since schema 93: the position of the first segment of its timeline."""
     expired: dict[str, str] = attrs.Factory(dict)

@@ -286,6 +286,7 @@ class SnapshotReader:
             version=snapshot.version,
             secret_key=name_key(snapshot.secret_key),
             sequences=dict(cursor.fetchall()),
+            clock=snapshot.now,
             parts=sink.parts,
             **fields,
         )

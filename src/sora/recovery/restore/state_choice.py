@@ -22,7 +22,9 @@ from sora.recovery.backup.repository import BackupRepository, ChunkUnavailable
 from sora.recovery.catalogue.remains import list_catalogue_names
 from sora.recovery.errors import BackupFailed
 from sora.recovery.journal.listing import JournalListing, list_bases, list_journal
+from sora.recovery.journal.replay import JournalReader
 from sora.recovery.restore.host import RestoreHost
+from sora.recovery.restore.misdating import describe_misdating
 from sora.recovery.restore.saved_states import (
     JournalIncomplete,
     JournalState,
@@ -163,6 +165,8 @@ class StateChoice:
                 f"--at names a moment in the future: it is now {now:%Y-%m-%dT%H:%M} in UTC. Or use --at latest"
             )
         listing = JournalListing({}, {}) if objects is None else await list_journal(objects)
+        if self._until < math.inf:
+            await self._warn_of_misdating(objects, listing)
         # Lists show whole seconds.
         best: SavedState | None = backup if backup and int(backup.moment.timestamp()) <= self._until else None
         try:
@@ -183,6 +187,17 @@ class StateChoice:
                 " lost, correct `[s3]` or `storage.objects`, and run `restore --replace --at latest` before the start"
             )
         return best
+
+    async def _warn_of_misdating(self, objects: ObjectStore | None, listing: JournalListing) -> None:
+        """Look at the journal in the object store or, without one, at that in the place."""
+        if not listing.segments and self._chosen is not None:
+            backup = self._chosen.source
+            objects = self._host.read_bodies_in(backup.repository.objects)
+            listing = await list_journal(objects, first=backup.facts.journal_number)
+        if objects is None:
+            return
+        if warning := await describe_misdating(JournalReader(objects, self._host.reactor), listing, self._until):
+            self._host.tell(f"warning: {warning}")
 
     async def _may_have_wrong_store(self, backup: ReadableBackup) -> bool:
         """Return whether the journal after a backup may be in another object store than the configured one."""
