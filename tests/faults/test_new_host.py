@@ -48,6 +48,8 @@ wait $server
 NEW_HOST = """
 [ ! -e /etc/sora.toml ]
 cp -r "$OUTSIDE/backups" /var/backups/sora
+sora-admin restore --new-host --dry-run --from /var/backups/sora --key-file "$OUTSIDE/key" | grep '/etc/sora.toml: new'
+[ ! -e /etc/sora.toml ]
 sora-admin restore --new-host --yes --from /var/backups/sora --key-file "$OUTSIDE/key" 2>&1 && exit 9 || [ $? = 75 ]
 start_server
 sora-admin quickstart example.org --email ann --no-spam-filter --yes

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from sora.admin.backup.new_host import NewHost
     from sora.recovery.backup.repository import Backup, BackupListing
     from sora.recovery.restore.from_backup import BackupCheckResult, BackupRestoreResult
+    from sora.recovery.restore.state_choice import ChosenBackup
 
 
 class _RestoreMode(TypedDict):
@@ -126,8 +127,8 @@ def restore(
         raise click.UsageError("--without-later-mail is only for restoring everything")
     if mode["rehearse"] and (any(mode_values) or mode["new_host"]):
         raise click.UsageError("--rehearse is only for restoring the database")
-    if mode["dry_run"] and not mode["emails"] and (any(mode_values) or mode["new_host"]):
-        raise click.UsageError("--dry-run is only for restoring the database or accounts")
+    if mode["dry_run"] and not mode["emails"] and any(mode_values):
+        raise click.UsageError("--dry-run is only for restoring a host, the database or accounts")
     request = RestoreRequest(invocation, place, at, key_file, as_json, not mode["without_later_mail"])
     if mode["lists"]:
         _list_backups(request)
@@ -139,6 +140,8 @@ def restore(
         _restore_bodies(request)
     elif mode["files"]:
         _extract_files(request, mode["files"])
+    elif mode["new_host"] and mode["dry_run"]:
+        _preview_host(request, replace=mode["replace"])
     elif mode["new_host"]:
         _restore_host(request, replace=mode["replace"], asks=not mode["yes"])
     else:
@@ -278,6 +281,32 @@ def _extract_files(request: RestoreRequest, folder: Path) -> None:
             print_text(str(path))
 
 
+async def _plan_host(backups: OpenBackups, *, replace: bool) -> "tuple[ChosenBackup, NewHost]":
+    from sora.admin.backup.new_host import plan_new_host
+    from sora.recovery.errors import BackupFailed
+
+    choice = await backups.choose()
+    planned = plan_new_host(await backups.read_host_files(choice))
+    if obstacles := list(planned.find_obstacles(replace=replace)):
+        raise BackupFailed("; ".join(obstacles))
+    return choice, planned
+
+
+def _preview_host(request: RestoreRequest, *, replace: bool) -> None:
+    if os.geteuid() != 0:
+        exit_refused("only root can examine a host; --files shows what the backup has")
+    _, planned = request.run(lambda backups: _plan_host(backups, replace=replace))
+    steps = list(planned.format_changes())
+    warnings = [*planned.list_warnings(), "the database and the stores are checked only once these files are installed"]
+    if request.as_json:
+        print_json({"dry_run": True, "steps": steps, "warnings": warnings})
+        return
+    for step in steps:
+        print_text(step)
+    print_warnings(warnings)
+    print_note("this was a dry run: nothing was changed")
+
+
 def _restore_host(request: RestoreRequest, *, replace: bool, asks: bool) -> None:
     from sora.host.setup.host import has_systemd
 
@@ -289,15 +318,12 @@ def _restore_host(request: RestoreRequest, *, replace: bool, asks: bool) -> None
     os.umask(0o022)
 
     async def work(backups: OpenBackups) -> "tuple[Backup, BackupRestoreResult, NewHost]":
-        from sora.admin.backup.new_host import plan_new_host, prepare_nightly_backups
+        from sora.admin.backup.new_host import prepare_nightly_backups
         from sora.recovery.errors import BackupFailed
         from sora.recovery.restore.plan import RestoreWishes
         from sora.recovery.restore.whole_database import DatabaseRestore
 
-        choice = await backups.choose()
-        planned = plan_new_host(await backups.read_host_files(choice))
-        if obstacles := list(planned.find_obstacles(replace=replace)):
-            raise BackupFailed("; ".join(obstacles))
+        choice, planned = await _plan_host(backups, replace=replace)
         for line in planned.format_changes():
             print_text(line, err=request.as_json)
         if asks and not click.confirm(
@@ -312,7 +338,11 @@ def _restore_host(request: RestoreRequest, *, replace: bool, asks: bool) -> None
             with_later_mail=request.with_later_mail,
             is_own_place=backups.is_own_place(configuration),
         )
-        result = await DatabaseRestore(backups.make_host(configuration), choice, wishes).restore_everything()
+        try:
+            result = await DatabaseRestore(backups.make_host(configuration), choice, wishes).restore_everything()
+        except SoraError:
+            print_note("the files above are installed; when the following is corrected, run the command again")
+            raise
         await prepare_nightly_backups(configuration, backups.reactor, backups.closers)
         losses = [*result.losses, *choice.source.backup.missing_files]
         warnings = [*result.warnings, *planned.list_warnings()]

@@ -2,20 +2,26 @@
 
 `survey.py` collects the facts, `plan_restore` turns them into steps or a refusal, `--dry-run` prints the steps, and
 `whole_database.py` carries them out. So every refusal comes before the first change. Until then, a restore only makes
-up for an unclean stop of the server: it ends its signs of life, and may store its last segment.
+up for an unclean stop of the server: it ends its signs of life, and may store its last segment. `--new-host` installs
+its files before all this, because they lead to the database.
 
-| the database              | options          | it becomes                              | later mail |
-|---------------------------|------------------|-----------------------------------------|------------|
-| has no accounts           | none             | the latest state anywhere               | none       |
-| has accounts              | none             | nothing: the restore is refused         |            |
-| has made the backups      | `--replace`      | its last backup                         | is added   |
-| lacks what the place has  | `--replace`      | the latest state in the place           | is added   |
-| is another one            | `--replace`      | the latest state in the place           | is added   |
-| any                       | `--at MOMENT`    | the latest state until then             | is added   |
-| is half restored          | the same again   | what the first command was to make it   | is added   |
-| has outlived its host     | `--new-host`     | itself, and only bodies are copied back |            |
+The *place* is where the backups are, with a copy of the journal. *Later mail* has arrived after the loaded state. The
+first row that fits counts:
 
-`--without-later-mail` and `--rehearse` add no later mail, and a cell leaves it for `import-s3`.
+| the database             | options           | it becomes                                           |
+|--------------------------|-------------------|------------------------------------------------------|
+| has made the backups     | `--new-host` only | itself: only bodies are copied back                  |
+| is half restored         | no `--replace`    | what the first command chose; another one is refused |
+| lacks what the place has | `--replace` only  | the latest state in the place                        |
+| lacks what the place has | any other         | nothing: the restore is refused                      |
+| has accounts             | no `--replace`    | nothing: the restore is refused                      |
+| any                      | `--at MOMENT`     | the latest state until then, in either store         |
+| has no accounts          | any               | the latest state in the object store or the place    |
+| has made the backups     | `--replace`       | its last backup                                      |
+| has other accounts       | `--replace`       | the latest state in the place                        |
+
+Later mail and accounts are then added, except with `--without-later-mail` or `--rehearse`; a cell leaves them for
+`import-s3`. Other later changes are undone, and sign-ins end. Mail that has left or was cancelled stays so.
 """
 
 from collections.abc import Iterator, Sequence
