@@ -11,7 +11,7 @@ from twisted.logger import capturedLogs
 
 from sora.core.errors import ObjectStoreUnavailable, Temporary
 from sora.recovery.backup.create import BackupRun, BackupSource
-from sora.recovery.backup.ownership import claim_place, identify_store
+from sora.recovery.backup.ownership import claim_place, identify_store, leave_former_place
 from sora.recovery.backup.place_check import PlaceCheck
 from sora.recovery.errors import BackupFailed
 from sora.recovery.journal import comparison, content, names, signs
@@ -19,8 +19,9 @@ from sora.recovery.journal.comparison import HistoryComparison, compare_with_pla
 from sora.recovery.states import DatabaseState, explain_state
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.objects import ArchivedObject
+from sora.storage.interfaces.outbox import NewOutgoing, OutgoingReason
 from tests.integration.database import server
-from tests.integration.recovery.installation import RESTART_POSTGRESQL
+from tests.integration.recovery.installation import ANN, BOB, RESTART_POSTGRESQL
 from tests.integration.recovery.test_following import FollowingCase
 from tests.long import long_test
 
@@ -121,6 +122,12 @@ class ComparisonCase(FollowingCase):
     async def lose_claim(self) -> None:
         await identify_store(self.stored, anew=True)
 
+    def sign_in(self) -> None:
+        self.sql("INSERT INTO sessions SELECT 'phone', account_id, id, '', '', now(), 'infinity' FROM secrets")
+
+    def assert_signed_out(self) -> None:
+        self.assertEqual(self.sql("SELECT id FROM sessions"), [])
+
 
 def add_rows(table: list[tuple[str, HistoryComparison, DatabaseState]]) -> Callable[[Any], Any]:
     """Give a class one test for each row, which calls its `check_row` after the events."""
@@ -160,6 +167,42 @@ class StoreComparisonTests(ComparisonCase):
     def test_tables_have_every_result(self) -> None:
         results = {value for value in vars(comparison).values() if isinstance(value, HistoryComparison)}
         self.assertEqual({result for _, result, _ in STORE_TABLE + PLACE_TABLE}, results)
+
+    async def reconnect_running_node(self) -> None:
+        """Run a round of a node that knew the writer before the database's last start."""
+        watch = self.make_watch()
+        watch._fail_over.writer_copy = "an earlier start"
+        await watch.step()
+
+    async def test_former_primary_that_returns_to_its_node_does_not_displace_the_living_writer(self) -> None:
+        await self.set_database_back()
+        await self.give_foreign_sign()
+        await self.let_other_run()
+        await self.reconnect_running_node()
+        await self.assert_state(WAITING)
+
+    async def test_node_that_has_seen_the_fail_over_replays_without_watching_and_ends_sign_ins(self) -> None:
+        self.sign_in()
+        await self.set_database_back()
+        await self.give_foreign_sign()
+        signs.aio.sleep = lambda *_: self.fail("the node watches the signs")
+        await self.reconnect_running_node()
+        await self.assert_state(WRITER)
+        self.assert_signed_out()
+
+    async def test_old_copy_that_goes_on_without_replaying_ends_sign_ins(self) -> None:
+        self.sign_in()
+        await self.set_database_back()
+        await self.deliver("clash")
+        await self.run_watch()
+        await self.assert_state(DatabaseState.LACKS_MAIL)
+        self.assert_signed_out()
+
+    async def test_old_copy_that_an_import_keeps_ends_sign_ins(self) -> None:
+        self.sign_in()
+        await self.set_database_back()
+        await self.import_objects()
+        self.assert_signed_out()
 
     async def test_program_with_a_later_schema_says_why_it_writes_no_journal(self) -> None:
         self.sql("UPDATE schema_version SET version = 9999 WHERE version = (SELECT max(version) FROM schema_version)")
@@ -249,6 +292,9 @@ class PlaceComparisonTests(ComparisonCase):
         await self.assert_state(WAITING)
 
     async def test_new_claim_gives_the_later_changes_up_unless_their_writer_lives(self) -> None:
+        self.sign_in()
+        new = NewOutgoing(account=self.ann, reason=OutgoingReason.REDIRECT, sender=ANN, recipient=BOB, head=b"x")
+        await self.store.outbox.add([new])
         await self.roll_host_back()
         await self.make_check().check_at_start()
         source = BackupSource(database=server().settings(self.name), objects=self.stored)
@@ -258,9 +304,20 @@ class PlaceComparisonTests(ComparisonCase):
             await run.take_place_back(self.store)
         await self.stop_cleanly()
         await run.take_place_back(self.store)
+        self.assertEqual(self.sql("SELECT failed_at IS NOT NULL FROM outbox"), [(True,)])
+        self.assert_signed_out()
         self.assertGreater(await self.deliver("contract"), self.lost_uid)
         await self.follow()
         self.assertTrue((await self.read_progress()).is_current)
+
+    async def test_another_place_ends_the_waiting_and_the_sign_ins(self) -> None:
+        self.sign_in()
+        await self.store.journal.record_place_check("former", comparison.PLACE_IS_AHEAD.advice)
+        await leave_former_place(self.store, "former")
+        await self.assert_state(WAITING)
+        await leave_former_place(self.store, None)
+        await self.assert_state(WRITER)
+        self.assert_signed_out()
 
     async def test_place_that_refuses_to_overwrite_gets_a_new_owner(self) -> None:
         put = self.copies.put

@@ -404,7 +404,7 @@ class ReplayTests(FenceCase):
                 )
             rows = self.read_rows()
             [(position,)] = self.sql("SELECT position FROM journal_position")
-            catch_up.commit(position, names.SegmentName(names.JournalPosition(9), None, 0.0), keeps_sessions=True)
+            catch_up.commit(position, names.SegmentName(names.JournalPosition(9), None, 0.0))
         self.assertEqual(self.read_rows(), rows)
 
 

@@ -1,6 +1,7 @@
 """Going back: its dry run, its warnings, the outgoing queue, teams, an upgrade, and the rows of one account."""
 
-from datetime import datetime
+import json
+from datetime import UTC, datetime
 from typing import Any
 from unittest import mock
 
@@ -39,7 +40,7 @@ class GoingBackTests(InstallationCase):
             identity="i",
             email=email,
             thread=thread,
-            envelope="{}",
+            envelope=json.dumps({"rcptTo": [{"email": f"{name}@example.net"}]}),
             sender=ANN,
             recipients=[(f"{name}@example.net", DsnOptions())],
             head=b"To: x\r\n",
@@ -96,6 +97,38 @@ class GoingBackTests(InstallationCase):
         self.assertIn("<sent@example.net> is held", warnings)
         self.assertIn("<later@example.net> waited to leave, and is not sent", warnings)
         self.assertIn(f"removed from accounts: {BOB}", warnings)
+
+    async def test_submissions_for_the_same_moment_are_told_apart(self) -> None:
+        await self.send_later("waiting", self.ann)
+        cancelled = await self.send_later("cancelled", self.ann)
+        self.sql("UPDATE submissions SET send_at = now() + interval '1 hour'")
+        moment = await self.write_journal()
+        await self.store.submissions.cancel(self.ann, cancelled)
+        await self.restore(at=moment, replace=True)
+        self.assertEqual(self.sql(QUEUE), [("waiting", True)])
+        self.assertEqual(self.sql("SELECT status FROM submissions ORDER BY id"), [("pending",), ("canceled",)])
+
+    async def read_warnings_at(self, moment: datetime) -> str:
+        async def choose(host: Any, _: object) -> str:
+            with mock.patch.object(type(host), "tell") as tell:
+                await StateChoice(host, None, moment).choose_state(self.objects)
+            return "".join(call.args[0] for call in tell.call_args_list)
+
+        return await run_in_host(self.configuration, choose)
+
+    async def test_moment_gets_a_warning_while_the_journal_is_ahead_of_the_clock(self) -> None:
+        self.assertEqual(await self.read_warnings_at(await self.write_journal()), "")
+        self.sql("UPDATE journal_position SET moment = moment + 10 * 86400")
+        await self.deliver("after the correction")
+        await self.write_journal()
+        self.assertIn("may choose an earlier state", await self.read_warnings_at(datetime.now(UTC)))
+
+    async def test_moment_gets_a_warning_while_the_journal_lags(self) -> None:
+        before = await self.write_journal()
+        self.patch(snapshots, "_FACTS", snapshots._FACTS.replace("now()", "now() + interval '30 days'", 1))
+        await self.deliver("after the downtime")
+        self.assertIn("may choose a later state", await self.read_warnings_at(await self.write_journal()))
+        self.assertEqual(await self.read_warnings_at(before), "")
 
     async def create_team(self, member: str) -> AccountId:
         team = await self.create_account(TEAM, None)

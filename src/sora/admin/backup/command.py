@@ -144,7 +144,7 @@ async def _make_backup(
         try:
             await repository.open(create=True)
             if new_place:
-                await run.take_place_back(storage.store)
+                warnings += await run.take_place_back(storage.store)
             outcome = await run.run()
         except (StorageFull, BucketFull):
             raise StorageFull(

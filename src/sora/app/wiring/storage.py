@@ -33,6 +33,7 @@ from sora.core.ids import MailboxId
 from sora.mail.reading.body_reader import CachedBodyReader
 from sora.mail.reading.part_reader import run_at_once
 from sora.mail.texts.text_reader import TextReader
+from sora.recovery.backup.ownership import leave_former_place
 from sora.recovery.journal.fence import JournalFence
 from sora.recovery.journal.signs import name_site
 from sora.recovery.state_gate import OtherCellGate, OwnDatabaseGate
@@ -198,7 +199,7 @@ class OpenStorage:
         await self.store.journal.forget_check(after_pause=PAUSE_MAX)
         place = self.configuration.followed_place
         with suppress(SoraError):
-            await self.store.journal.forget_place_check(kept=place or "")
+            await leave_former_place(self.store, place)
         with suppress(SoraError):
             await self.gate.check_addresses()
         if place is not None:

@@ -30,7 +30,7 @@ from sora.recovery.backup.database_dump import DumpReader
 from sora.recovery.backup.expiry import BackupExpiry, ExpiryRun
 from sora.recovery.backup.inventory import DumpFacts, ObjectInventory, read_dump
 from sora.recovery.backup.journal_check import JournalCheck
-from sora.recovery.backup.ownership import claim_place, identify_store
+from sora.recovery.backup.ownership import claim_place, give_up_later_changes, identify_store
 from sora.recovery.backup.repository import Backup, BackupListing, BackupRepository, ListingCursor, read_chunk
 from sora.recovery.database import read_facts, read_history
 from sora.recovery.errors import BackupFailed
@@ -145,20 +145,22 @@ class BackupRun:
             outcome.warnings += expired.warnings
         return outcome
 
-    async def take_place_back(self, store: PostgresStore) -> None:
-        """Become the owner of the place, if another server of this database is. Raises `BackupFailed`."""
+    async def take_place_back(self, store: PostgresStore) -> Sequence[str]:
+        """Become the owner of the place, if a copy of the database is. Returns warnings; raises `BackupFailed`."""
         await self._check_database(await self._repository.list_backups())
         stored = self._source.objects
         copies = self._repository.objects
         is_held = (await store.journal.read_record()).place_hold is not None
         signs = WriterSigns(store.journal, copies, "place")
         if not is_held and await compare_with_place(stored, copies, signs=signs) == SAME:
-            return
+            return []
         if await is_writer_alive(copies, self._reactor):
             raise BackupFailed("another server still copies its mail to this place: stop it, or choose another place")
         await store.journal.skip_unknown_epochs()
+        warnings = await give_up_later_changes(store)
         await identify_store(stored, anew=True)
         await claim_place(store, stored, copies)
+        return warnings
 
     async def _expire_backups(self, keep: float, made: Backup | None, known: list[Backup]) -> BackupExpiry:
         facts = await self._run(read_facts, self._source.database)

@@ -1,12 +1,18 @@
 """Makes an installation the owner of a place: at the first copying, in a restore, and for `backup --new-place`."""
 
 import secrets
+from collections.abc import Sequence
 
+from twisted.logger import Logger
+
+from sora.recovery.held_queue import describe_held_messages, hold_queue
 from sora.recovery.journal.claims import PlaceClaim, read_claim, write_claim
 from sora.recovery.journal.listing import find_newest_segment
 from sora.recovery.journal.signs import WriterSigns
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.postgres.store import PostgresStore
+
+log = Logger()
 
 
 async def identify_store(stored: ObjectStore, *, anew: bool = False) -> str:
@@ -25,6 +31,22 @@ async def claim_place(store: PostgresStore, stored: ObjectStore, copies: ObjectS
     await write_claim(copies, PlaceClaim(number, await identify_store(stored)))
     await WriterSigns(store.journal, copies, "place").adopt_signs()
     await store.backups.forget_progress()
+    await store.journal.forget_place_check()
+
+
+async def give_up_later_changes(store: PostgresStore) -> Sequence[str]:
+    """Prepare a database to go on without the changes in its place. Returns a warning for each held message."""
+    await store.journal.end_sign_ins()
+    await hold_queue(store)
+    return await describe_held_messages(store)
+
+
+async def leave_former_place(store: PostgresStore, place: str | None) -> None:
+    """End the waiting because of a place, if the configuration now names another `place`, or none."""
+    if (await store.journal.read_record()).place_hold is None or await store.journal.is_place_checked(place or ""):
+        return
+    for warning in await give_up_later_changes(store):
+        log.warn("{what}", event="outgoing-held", what=warning)
     await store.journal.forget_place_check()
 
 

@@ -20,7 +20,7 @@ from sora.recovery.journal.names import SegmentName
 from sora.recovery.journal.replay import JournalReplay, select_last_rows
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.connection.statement import quote_identifier
-from sora.storage.postgres.maintenance.journal import BEGIN_EPOCH, TRANSACTION_NAME
+from sora.storage.postgres.maintenance.journal import BEGIN_EPOCH, END_SIGN_INS, TRANSACTION_NAME
 from sora.storage.postgres.schema.journal_tables import EVERYTHING, RecordedTable
 from sora.storage.postgres.schema.moved_tables import DERIVED_TABLES
 
@@ -48,10 +48,6 @@ _AFTER_CHANGES: Final = {
     "mailboxes": [
         f"DELETE FROM {name} WHERE mailbox_id IN (SELECT key1 FROM keys_of_mailboxes)" for name in DERIVED_TABLES
     ],
-    "accounts": [
-        f"DELETE FROM {name} WHERE account_id IN (SELECT key1 FROM keys_of_accounts)"
-        for name in ("sessions", "push_subscriptions")
-    ],
 }
 """For tables that the journal leaves out, and that a change of a recorded table may have outdated."""
 _RAISE_SEQUENCE: Final = """
@@ -64,6 +60,7 @@ UPDATE journal_position SET position = %(position)s, attempts = '{{}}', number =
        moment = greatest(moment, %(moment)s);
 UPDATE domain_quotas SET counted_at = NULL;
 UPDATE database_epoch SET number = greatest(number, %(epoch)s);
+{END_SIGN_INS};
 {BEGIN_EPOCH}
 """
 
@@ -134,7 +131,7 @@ class JournalCatchUp:
                 )
             self._replay.write_blocks(header, blocks)
 
-    def commit(self, start: str | None, head: SegmentName, keeps_sessions: bool) -> None:
+    def commit(self, start: str | None, head: SegmentName) -> None:
         """Apply the collected segments, which lead from the position `start` to `head`."""
         run = self._cursor.execute
         tables = self._replay.changed_tables
@@ -155,9 +152,6 @@ class JournalCatchUp:
             self._replace_rows()
             for name in tables:
                 run(";".join([f"ALTER TABLE {name} ENABLE TRIGGER USER", *_AFTER_CHANGES.get(name, ())]))
-            if not keeps_sessions:
-                # The journal does not say who has signed out since, for example on a lost telephone.
-                run("DELETE FROM sessions; DELETE FROM push_subscriptions")
             values = {"position": str(head.position), "number": head.position.number, "moment": head.moment}
             run(_FINISH, values | {"epoch": epoch})
             self._connection.commit()

@@ -83,18 +83,16 @@ class FailOver:
         await aio.run_in_own_thread(self._reactor, disconnect_servers, settings)
         return True
 
-    def _has_seen_fail_over(self, record: JournalRecord) -> bool:
-        return self.writer_copy not in (None, record.copy_name)
-
     async def _has_rival(self, record: JournalRecord) -> bool:
         """Return whether another database is in use. That is recorded, because a later stop may be only a restart."""
-        if self._has_seen_fail_over(record):
-            # The writer was exchanged under this very process, so the signs of life are its own.
+        first = await read_newest_sign(self._objects)
+        has_seen_fail_over = self.writer_copy not in (None, record.copy_name)
+        # One sign may have followed this process's last round. More can be those of a standby with nodes of its own.
+        if has_seen_fail_over and first.number <= self._journal.highest_sign + 1:
             return False
         # A database that was replaced while it ran does not take the journal back.
-        has_rival = self.writer_copy is not None and await self._signs.has_foreign_sign()
+        has_rival = self.writer_copy == record.copy_name and await self._signs.has_foreign_sign()
         if not has_rival:
-            first = await read_newest_sign(self._objects)
             is_alive = await is_writer_alive(self._objects, self._reactor)
             has_rival = is_alive or await read_newest_sign(self._objects) != first
         if has_rival:
@@ -136,9 +134,7 @@ class FailOver:
         try:
             async for header, blocks in reader.iterate_entries(segment.key for segment in lost):
                 await aio.run_in_own_thread(self._reactor, catch_up.write_blocks, header, blocks)
-            await aio.run_in_own_thread(
-                self._reactor, catch_up.commit, record.position, lost[-1], self._has_seen_fail_over(record)
-            )
+            await aio.run_in_own_thread(self._reactor, catch_up.commit, record.position, lost[-1])
         finally:
             await aio.run_in_own_thread(self._reactor, catch_up.close)
 
@@ -154,6 +150,7 @@ class FailOver:
         known = await self._journal.read_known_uids(is_recorded=False)
         await self._journal.save_unmerged_state(UnmergedState(str(head), known, is_reviewed=True))
         await self._journal.begin_epoch()
+        await self._journal.end_sign_ins()
         await self._journal.take_over(head.number)
         log.warn(
             "the database lacks {count} segments, but no change of an account, address or right, and goes on:"

@@ -13,7 +13,6 @@ in the queue as failed, and a warning names it. A submission that one state has 
 
 # ruff: noqa: S608  the pieces are constants
 
-from collections.abc import Sequence
 from enum import Enum, auto
 from typing import Final
 
@@ -21,6 +20,7 @@ import attrs
 
 from sora.core.errors import BodyMissing, Corrupt
 from sora.core.ids import AccountId
+from sora.recovery.held_queue import HOLD_REASON
 from sora.recovery.import_report import RebuildSite
 from sora.recovery.restore.merge import MergeSource
 from sora.storage.interfaces.model import NewBody
@@ -29,9 +29,8 @@ from sora.storage.postgres.connection.database_client import DatabaseTransaction
 from sora.storage.postgres.mail.outbox import DELETE_OUTGOING, queue_messages
 from sora.storage.postgres.store import PostgresStore
 
-_DOUBT: Final = "a restore cannot tell whether it has left or was cancelled"
 # Two timelines use the same row numbers for different things, so messages and submissions are known by their content.
-_SUBMISSION_KEY: Final = "a.permanent_id || ' ' || extract(epoch FROM s.send_at)"
+_SUBMISSION_KEY: Final = "a.permanent_id || ' ' || extract(epoch FROM s.send_at) || ' ' || md5(s.envelope)"
 _SUBMISSIONS: Final = "submissions AS s JOIN accounts AS a ON a.id = s.account_id"
 _IS_FREE: Final = "coalesce(a.id, 0) NOT IN (SELECT account_id FROM held_accounts)"
 _LIST_QUEUE: Final = f"""
@@ -144,23 +143,6 @@ async def _find_submission(store: PostgresStore, entry: _QueueEntry) -> _Submiss
     return _SubmissionEntry(*rows[0]) if rows else None
 
 
-async def hold_queue(store: PostgresStore) -> None:
-    """Hold all waiting messages, because the later state cannot be read."""
-    for entry in (await _read_queue(store)).values():
-        if entry.is_free:
-            await store.outbox.give_up(entry.id, _DOUBT)
-
-
-async def describe_held_messages(store: PostgresStore) -> Sequence[str]:
-    """Return a warning for each held message."""
-    query = "SELECT id, sender, recipient FROM outbox WHERE failed_at IS NOT NULL AND error = %(doubt)s ORDER BY id"
-    return [
-        f"the message from <{sender}> to <{recipient}> is held, because {_DOUBT}:"
-        f" `sora-admin relay retry {id}` sends it"
-        for id, sender, recipient in await store.database.fetch(query, {"doubt": _DOUBT})
-    ]
-
-
 @attrs.frozen
 class QueueMerge:
     """Merges the queue of one state into that of `site`. Methods raise the errors of the stores."""
@@ -209,7 +191,7 @@ class QueueMerge:
             values = {"id": entry.id, "submission": own.id if own else None}
             await store.database.change(f"{expired}; {_REMOVE}", values, mailboxes=())
         elif is_known and self._relation is not StateRelation.OLD_COPY:
-            await store.outbox.give_up(entry.id, _DOUBT)
+            await store.outbox.give_up(entry.id, HOLD_REASON)
 
     async def _add_message(self, entry: _QueueEntry) -> None:
         store = self._site.store
@@ -245,7 +227,7 @@ class QueueMerge:
                 submission = own.id if own else (await transaction.fetch(_ADD_SUBMISSION, values))[0][0]
                 await transaction.fetch(_COPY_OUTCOME, values | {"submission": submission})
             if is_held:
-                await transaction.fetch("SELECT give_up_mail(%(id)s, %(doubt)s)", {"id": id, "doubt": _DOUBT})
+                await transaction.fetch("SELECT give_up_mail(%(id)s, %(doubt)s)", {"id": id, "doubt": HOLD_REASON})
 
         await store.database.transact(add)
 

@@ -23,6 +23,7 @@ from sora.recovery.catalogue.remains import (
     remove_catalogues,
 )
 from sora.recovery.errors import BackupFailed
+from sora.recovery.held_queue import describe_held_messages, hold_queue
 from sora.recovery.import_report import RebuildOptions, RebuildSite, RebuildTotals
 from sora.recovery.journal import signs
 from sora.recovery.journal.fence import JournalFence
@@ -32,7 +33,7 @@ from sora.recovery.journal.secret_keys import list_operator_keys
 from sora.recovery.journal.writer import JournalWriter
 from sora.recovery.restore.host import RestoreHost
 from sora.recovery.restore.merge import MergeSource, StateMerge
-from sora.recovery.restore.queue_merge import QueueMerge, StateRelation, describe_held_messages, hold_queue
+from sora.recovery.restore.queue_merge import QueueMerge, StateRelation
 from sora.recovery.restore.saved_states import JournalIncomplete, JournalState, JournalTooNew
 from sora.recovery.restore.temporary_database import NoTemporaryServer, open_scratch_store
 from sora.storage.disk.object_store import DirectoryObjectStore
@@ -173,6 +174,7 @@ class TakeOver:
                     await journal.save_unmerged_state(states[state.source])
                 if loaded_moment is None and not self._is_new:
                     await journal.begin_epoch()
+                    await journal.end_sign_ins()
         waiting, has_merged_catalogue = [state for state in states.values() if state.source != REBUILD], False
         # Each state may know of further ones, which it had not merged itself.
         for state in waiting:

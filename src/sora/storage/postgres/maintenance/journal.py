@@ -57,7 +57,8 @@ SELECT coalesce(checked_by = {_COPY_NAME}, false), hold, {_IS_UNFINISHED},
        EXISTS (SELECT FROM keys WHERE name = '{REHEARSAL_KEY}'),
        EXISTS (SELECT FROM unmerged_states WHERE NOT is_declined), position, coalesce(attempts, '{{}}'), taken_from,
        {_HAS_BASE}, coalesce(visited_at > now() - interval '1 hour', false), {_COPY_NAME}, place_hold,
-       coalesce(rival_position = coalesce(position, ''), false), (SELECT max(version) FROM schema_version) > %(version)s
+       coalesce(rival_position = coalesce(position, ''), false),
+       (SELECT max(version) FROM schema_version) > %(version)s, coalesce(store_sign, 0)
   FROM {_ROWS}
 """)
 _LAG: Final = SqlStatement(f"""
@@ -125,9 +126,7 @@ UPDATE journal_watch SET place = %(place)s, place_checked_by = {_COPY_NAME}, pla
        skipped_by = CASE WHEN %(hold)s IS NOT NULL THEN skipped_by END
 RETURNING CASE WHEN %(hold)s IS NOT NULL THEN {_ANNOUNCE} END
 """
-_FORGET_PLACE_CHECK: Final = """
-UPDATE journal_watch SET place = NULL, place_hold = NULL WHERE place_hold IS NOT NULL AND place <> %(kept)s
-"""
+_FORGET_PLACE_CHECK: Final = "UPDATE journal_watch SET place = NULL, place_hold = NULL WHERE place_hold IS NOT NULL"
 # The lost history may have begun epochs itself, and so may an earlier start from the same snapshot. So one more is
 # skipped whenever the time since the last round of a node doubles.
 _SKIP_UNKNOWN_EPOCHS: Final = f"""
@@ -189,6 +188,11 @@ INSERT INTO keys (name, value) VALUES ('{UNFINISHED_KEY}', '') ON CONFLICT DO NO
 """
 _LOADED_MOMENT: Final = f"SELECT (SELECT convert_from(value, 'UTF8') FROM keys WHERE name = '{UNFINISHED_KEY}')"
 BEGIN_EPOCH: Final = f"DELETE FROM unbroken; SELECT begin_epoch_if_needed(); {_REQUEST_CELL_COMPARISON}"
+END_SIGN_INS: Final = """
+DELETE FROM sessions WHERE account_id NOT IN (SELECT account_id FROM held_accounts);
+DELETE FROM push_subscriptions WHERE account_id NOT IN (SELECT account_id FROM held_accounts)
+"""
+"""For an old copy that goes on. The journal does not say who has signed out since, for example on a lost telephone."""
 
 # A message that is not in the journal yet may have a UID that another database has given to another message.
 _READ_KNOWN_UIDS: Final = """
@@ -266,10 +270,13 @@ class PostgresJournal(SqlStore):
     """Whether this process has opened the object store for a rehearsal; None if it does not matter."""
     site: str | None = None
     """Where this process finds the database (`name_site`); None if it does not know."""
+    highest_sign = 0
+    """The last sign of life in the object store that this process has found recorded, in any copy of its database."""
 
     @returns_deferred
     async def read_record(self) -> JournalRecord:
-        [row] = await self._database.fetch(_RECORD, {"version": load_deltas()[-1].version})
+        [(*row, sign)] = await self._database.fetch(_RECORD, {"version": load_deltas()[-1].version})
+        self.highest_sign = max(self.highest_sign, sign)
         values = dict(zip(attrs.fields_dict(JournalRecord), row, strict=True))
         if self.is_rehearsal not in (None, values["is_rehearsal"]):
             # A restore has replaced the database under this process, whose object store is now the wrong one.
@@ -386,9 +393,9 @@ class PostgresJournal(SqlStore):
         """Record the result of the comparison with a place."""
         await self._change(f"{_WITHOUT_WAITING}; {_ADD_WATCH}; {_RECORD_PLACE_CHECK}", place=place, hold=hold)
 
-    async def forget_place_check(self, *, kept: str = "") -> None:
-        """End the waiting because of a place, unless that is the `kept` one."""
-        await self._change(f"{_WITHOUT_WAITING}; {_FORGET_PLACE_CHECK}", kept=kept)
+    async def forget_place_check(self) -> None:
+        """End the waiting because of a place."""
+        await self._change(f"{_WITHOUT_WAITING}; {_FORGET_PLACE_CHECK}")
 
     async def skip_unknown_epochs(self) -> None:
         """Skip the numbers that a history after a snapshot may have used. Only the first of all nodes does that."""
@@ -408,6 +415,10 @@ class PostgresJournal(SqlStore):
     async def begin_epoch(self) -> None:
         """Skip the UIDs, modseqs and ids that clients may know from another copy of the database."""
         await self._change(BEGIN_EPOCH)
+
+    async def end_sign_ins(self) -> None:
+        """End the sessions and push subscriptions, which users may have ended in another copy of the database."""
+        await self._change(END_SIGN_INS)
 
     async def take_over(self, number: int, *, moment: float | None = None) -> None:
         """End a restore to a `moment`, and let the next segment begin a timeline after the segment `number`."""
