@@ -131,7 +131,7 @@ def make_mail_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
         _add_pacer(BodyVerifier(services.store, services.storage.objects, reactor=services.reactor), services.reactor),
     )
     yield from _pause_unless(Activity.RUN_JOBS, own_work, services)
-    yield _make_health_watcher(services)
+    yield _make_health_watcher(services, watch)
     yield _make_disk_watcher(services)
     yield from _pause_unless(
         Activity.CONTACT_OTHERS, (make_web_push_job(services), *make_relay_jobs(services)), services
@@ -372,13 +372,12 @@ def _make_disk_watcher(services: ServerServices) -> FullDiskWatcher:
     )
 
 
-def _make_health_watcher(services: ServerServices) -> HealthWatcher:
-    store, objects = services.store, services.storage.objects
+def _make_health_watcher(services: ServerServices, watch: WriterWatch) -> HealthWatcher:
+    store = services.store
     setup = make_backup_setup(services.configuration, services.reactor)
     checks: dict[str, HealthCheck] = {
         "database": store.pool.check_server,
-        # The object need not exist: an answer proves that the object store works.
-        "s3_storage": lambda: objects.read_size("health"),
+        "s3_storage": watch.check_object_store,
         "relay_queue": store.outbox.count_backlog,
         "replication": partial(update_replication_metrics, store.replication),
         "jobs": partial(update_stuck_metrics, store.stuck_items),

@@ -48,6 +48,8 @@ _SURVEY_INTERVAL: Final = 3_600.0
 """Seconds after which the journals are compared from the newest base of the place."""
 _BASE_AGE_MIN: Final = 86_400.0
 """A place that can restore the present state gets at most one further base in so many seconds."""
+_RESTING_FROM: Final = 3
+"""Periods without a segment after which not every round is recorded."""
 _SEGMENTS_AT_ONCE: Final = 16
 _PREDECESSORS_MAX: Final = 1_000
 """A segment follows one of so many before it. Only attempts that were not confirmed lie in between."""
@@ -96,6 +98,8 @@ class BackupFollower(BackgroundWorker):
 
     async def step(self) -> bool:
         """Run one round, and record how it has ended."""
+        if await self._is_resting():
+            return False
         place, record = self._place, await self._store.journal.read_record()
         if not (is_allowed(find_state(record), Activity.WRITE_JOURNAL) and record.has_base):
             return False
@@ -115,6 +119,13 @@ class BackupFollower(BackgroundWorker):
             elif await self._store.backups.record_round(place.name, place.node, problem=problem):
                 raise Temporary(f"nothing can be copied to {place.name}: {problem}") from None
         return False
+
+    async def _is_resting(self) -> bool:
+        """Return whether this round has nothing to do: without changes, one record in each period is enough."""
+        if self._idle_periods < _RESTING_FROM or self._clock.seconds() >= min(self._next_period, self._next_survey):
+            return False
+        target = await self._store.backups.read_target(self._place.name)
+        return target is not None and target.copied_position == target.position
 
     async def _follow(self, target: FollowingTarget) -> None:
         now, place = self._clock.seconds(), self._place

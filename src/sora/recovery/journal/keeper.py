@@ -11,7 +11,7 @@ from twisted.python.failure import Failure
 from sora import aio
 from sora.aio import Reactor
 from sora.core.errors import Busy, SoraError
-from sora.jobs.worker import BackgroundWorker
+from sora.jobs.worker import QUIET_TIME, BackgroundWorker
 from sora.recovery.database import pin_primary
 from sora.recovery.journal.snapshots import shrink_notes
 from sora.recovery.journal.writer import JournalWriter
@@ -51,18 +51,26 @@ class JournalKeeper(BackgroundWorker):
         self._base_failures = 0
         self._next_base_check = 0.0
         self._has_written = False
+        self._close_at = 0.0
+        """When an idle writer closes its connection. Opening one costs more than a small segment."""
+        self._copy_name = ""
 
     async def step(self) -> bool:
         """Store what is due. The first round also finds out whether a migration needs a new timeline."""
         journal = self._store.journal
         record = await journal.read_record()
+        if record.copy_name != self._copy_name:
+            # The connection may lead to a former primary, which need not answer.
+            self._writer.close()
+            self._copy_name = record.copy_name
         if not is_allowed(find_state(record), Activity.WRITE_JOURNAL):
             return False
         if record.has_later_schema:
             # `WriterWatch` reports that.
             return False
         if self._has_written and record.position is not None and not await journal.has_notes():
-            self._writer.close()
+            if self._clock.seconds() >= self._close_at:
+                self._writer.close()
         else:
             if self._has_written and await journal.has_staged_bodies():
                 # The uploader takes a short burst of mail meanwhile, so that its bodies are not stored twice.
@@ -71,6 +79,7 @@ class JournalKeeper(BackgroundWorker):
             with suppress(Busy):
                 await self._writer.write_segment()
                 self._has_written = True
+                self._close_at = self._clock.seconds() + QUIET_TIME
                 self.on_segment()
             record = await journal.read_record()
         is_urgent = not record.has_base and not self._base_failures

@@ -63,10 +63,18 @@ class WriterWatch(BackgroundWorker):
         self._next_cleanup = reactor.seconds() + self._period
         self._reported_text: str | None = None
         self._fail_over = FailOver(fence, reactor)
+        self._idle_sign_until = 0.0
+        """When the last sign is outdated that this node has given as an idle writer; 0 once anything changes."""
 
     def subscribe_to_feed(self) -> Callable[[], None]:
         """Hear of a new connection to the database, which may lead to another copy of it."""
         return self._fence.store.feed.subscribe(EVERYONE_FEED_ID, lambda _: self.wake())
+
+    async def check_object_store(self) -> None:
+        """Raise an error unless the object store answers. While nothing changes, the signs of life show that."""
+        if self._clock.seconds() >= self._idle_sign_until:
+            # The object need not exist.
+            await self._objects.read_size("health")
 
     async def step(self) -> bool:
         """Run one round. The writer asks the object store only when its sign of life is due."""
@@ -102,7 +110,9 @@ class WriterWatch(BackgroundWorker):
             return False
         # A successor would have given signs, so an idle writer need not list the segments too.
         if idle_periods and self._clock.seconds() < self._next_cleanup and await self._signs.renew_sign(period):
+            self._idle_sign_until = self._clock.seconds() + period + self._interval
             return False
+        self._idle_sign_until = 0.0
         record = await self._fence.check()
         self._report_state(record)
         if not is_allowed(find_state(record), Activity.WRITE_JOURNAL):
@@ -119,6 +129,8 @@ class WriterWatch(BackgroundWorker):
     async def _watch_lag(self, record: JournalRecord) -> None:
         is_written = (self._keeper is not None or record.is_attended) and not record.is_rehearsal
         lag = await self._journal.measure_lag()
+        if lag:
+            self._idle_sign_until = 0.0
         metrics.JOURNAL_LAG.set(lag if is_written else 0)
         metrics.WAITING_FOR_OPERATOR.set(find_state(record) is DatabaseState.WAITING)
         # The notes of a database that waits show which mail only it has.

@@ -23,6 +23,7 @@ from sora.storage.postgres.connection.failures import translate_error
 from sora.storage.postgres.connection.opening import ConnectionOpener
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.connection.statement import Parameters, SqlStatement
+from sora.storage.requester import RequestUrgency, get_requester
 
 T = TypeVar("T")
 _BACKOFF_FIRST: Final = 0.1
@@ -35,6 +36,11 @@ _READ_ONLY_TIME: Final = 2.0
 """Seconds until a connection to a read-only server is replaced, in case this or another server accepts changes now."""
 _CHECK_INTERVAL: Final = 1.0
 """Seconds between two checks for servers that do not answer."""
+JOB_PATIENCE: Final = 0.2
+"""Seconds for which background jobs wait for a busy connection before a further one is opened.
+
+Their rounds begin together, and a new connection costs much more than their statements.
+"""
 _STOP_MAX: Final = 5.0
 """Seconds for which `stop` waits for running statements."""
 
@@ -64,6 +70,12 @@ class _PoolRequest:
     running: "Deferred[Any] | None" = None
 
 
+def _is_background_work() -> bool:
+    """Return whether the running code is a job of a server, or a regular check. Commands have no job's name."""
+    urgency, name, _ = get_requester()
+    return urgency is RequestUrgency.CHECK or (urgency is RequestUrgency.JOB and name is not None)
+
+
 class ConnectionPool:
     """Connections to one database."""
 
@@ -87,6 +99,8 @@ class ConnectionPool:
         self._deadline_call: Any = None
         self._cleanup_call: Any = None
         self._silence_call: Any = None
+        self._patience_call: Any = None
+        """Set while only background work waits, for `JOB_PATIENCE` at most."""
         self._idle_deferred: Deferred[None] | None = None
         self._running = False
 
@@ -117,6 +131,7 @@ class ConnectionPool:
     async def stop(self) -> None:
         """Refuse new requests, wait up to 5 s for running statements, and close all connections."""
         self._running = False
+        self._end_patience()
         for call in (self._retry_call, self._deadline_call, self._cleanup_call, self._silence_call):
             if call is not None and call.active():
                 call.cancel()
@@ -270,8 +285,22 @@ class ConnectionPool:
         waiting = _PoolRequest(job, done, self.reactor.seconds() + self.settings.pool_wait_max)
         self._requests.append(waiting)
         self._watch_deadline()
+        if not self.connections or not _is_background_work():
+            self._end_patience()
+        elif len(self._requests) == 1 and self._patience_call is None:
+            self._patience_call = self.reactor.callLater(JOB_PATIENCE, self._end_patience)
         self._open_if_needed()
         return done
+
+    def _end_patience(self) -> None:
+        """Open a connection for each request that has waited without one."""
+        if self._patience_call is None:
+            return
+        if self._patience_call.active():
+            self._patience_call.cancel()
+        self._patience_call = None
+        for _ in range(min(len(self._requests), self.settings.max_connections)):
+            self._open_if_needed()
 
     def _cancel_request(self, waiting: _PoolRequest) -> None:
         if waiting.running is not None:
@@ -370,7 +399,8 @@ class ConnectionPool:
             return
         # After a failure no request waits, so a pool without a minimum would never try again.
         minimum = max(self.settings.min_connections, 1 if self._backoff else 0)
-        shortfall = max(minimum - len(self.connections), len(self._requests)) - self._opening_count
+        urgent_count = len(self._requests) if self._patience_call is None else 0
+        shortfall = max(minimum - len(self.connections), urgent_count) - self._opening_count
         if shortfall <= 0 or len(self.connections) + self._opening_count >= self.settings.max_connections:
             return
         self._opening_count += 1
