@@ -54,6 +54,7 @@ class EmbeddedTests(StateTests):
         await self.prepare_state()
         first = self.server()
         at = {**await first.start(), "user": "postgres"}
+        self.assertEqual(await deferToThread(ask, at, "SELECT current_setting('shared_buffers')"), [("32MB",)])
         await deferToThread(ask, at, "ALTER SYSTEM SET shared_buffers = '20MB'")
         await first.stop()
         second = self.server()
