@@ -55,6 +55,7 @@ class JmapBudgetTestCase(CountedTests):
                 services.mailbox_states,
                 services.reader,
                 store.thread_links,
+                store.mailbox_contents,
                 clock=clock,
                 find_key=services.sessions.get_signing_key,
             ),

@@ -93,6 +93,7 @@ class FollowedListsTests(test_changes.RandomChanges):
             services.mailbox_states,
             services.reader,
             self.store.thread_links,
+            self.store.mailbox_contents,
             clock=self.clock,
             find_key=services.sessions.get_signing_key,
         )

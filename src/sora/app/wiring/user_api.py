@@ -210,6 +210,7 @@ def _make_jmap_services(
             process.mailbox_states,
             services.reader,
             store.thread_links,
+            store.mailbox_contents,
             clock=process.reactor,
             find_key=process.token_key.get_key,
         ),

@@ -53,6 +53,7 @@ def make_web_push_job(services: ServerServices) -> WebPushSender | None:
         MailboxStateCache(store.mailboxes, store.feed, sharing=sharing),
         services.message_reader,
         store.thread_links,
+        store.mailbox_contents,
         clock=reactor,
         find_key=key.get_key,
     )

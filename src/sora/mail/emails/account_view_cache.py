@@ -18,13 +18,15 @@ from sora.core.mailbox.version import MailboxVersion
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.email_columns import EmailColumns, make_no_columns
 from sora.mail.emails.mailbox_view import MailboxView, make_empty_version
-from sora.mail.emails.sliced_work import Pause
+from sora.mail.emails.sliced_work import Pause, iterate_slices
 from sora.mail.emails.thread_linking import ThreadLinker
-from sora.mail.reading.message_reader import MessageReader
+from sora.mail.reading.message_reader import MessageReader, split_sizes
+from sora.mail.selected.mailbox_state import make_version
 from sora.mail.selected.mailbox_state_cache import MailboxStateCache
 from sora.storage.interfaces.grants import MailboxShare
-from sora.storage.interfaces.mail_store import MailboxStore
-from sora.storage.interfaces.model import FetchWant, MailboxRow
+from sora.storage.interfaces.mail_store import MailboxStore, UnchangedCheck
+from sora.storage.interfaces.mailbox_contents import MailboxContentReader
+from sora.storage.interfaces.model import FetchWant, ListedMessages, MailboxRow
 from sora.storage.interfaces.thread_links import RETHREADING_STEP, ThreadLinkStore
 
 VIEWS_SIZE_MAX: Final = 128 * 1_048_576
@@ -33,6 +35,14 @@ _CONCURRENT_READS_MAX: Final = 16
 """Mailboxes that are read at the same time."""
 _OPENED_MAX: Final = 200
 """Accounts with more mailboxes are compared by the counters of their rows instead of opening each mailbox."""
+_SMALL_MAX: Final = 500
+"""Messages up to which the mailboxes of such an account are read together."""
+_BATCH_WEIGHT_MAX: Final = 5_000
+"""Messages that one query reads of these. A mailbox itself costs as much as `_MAILBOX_WEIGHT` messages."""
+_MAILBOX_WEIGHT: Final = 25
+_CHECKS_MAX: Final = 30_000
+"""Checks of mailboxes that a process keeps, some 600 octets each."""
+_CHECKS_PER_TURN: Final = 1_000
 _LINKED_ACCOUNTS_MAX: Final = 10_000
 _ATTEMPTS: Final = 3
 _WANTED: Final = FetchWant.EMAIL | FetchWant.THREAD | FetchWant.INTERNAL_DATE | FetchWant.SIZE
@@ -42,12 +52,27 @@ _HIDDEN: Final = make_empty_version(0)
 
 _ViewKey = tuple[AccountId, AccountId]
 """The owner of the mailboxes, and the user who sees them."""
+_MailboxChecks = dict[MailboxId, UnchangedCheck | None]
+"""Each check was made before the cached view of its mailbox was last read or confirmed."""
+
+
+def _add_page(columns: EmailColumns, page: ListedMessages) -> None:
+    columns.uids.extend(page.uids)
+    columns.emails.extend(page.emails)
+    columns.threads.extend(page.threads)
+    columns.arrived.extend(page.internal_dates)
+    columns.sizes.extend(page.sizes)
 
 
 def _has_changes(version: MailboxVersion, count: int, modseq: int) -> bool:
     """Return whether one of the first `count` messages has changed after a MODSEQ."""
     changed = version.find_changed_since(modseq)
     return bool(changed) and changed[0] < count
+
+
+def _has_reached(view: MailboxView, row: MailboxRow) -> bool:
+    """Return whether a view has all changes that a row of its mailbox shows."""
+    return view.is_settled and view.row.uid_validity == row.uid_validity and view.version.modseq >= row.highest_modseq
 
 
 class AccountViewCache:
@@ -59,6 +84,7 @@ class AccountViewCache:
         mailbox_states: MailboxStateCache,
         reader: MessageReader,
         thread_links: ThreadLinkStore,
+        contents: MailboxContentReader,
         *,
         clock: IReactorTime,
         find_key: Callable[[], Awaitable[bytes]],
@@ -74,6 +100,8 @@ class AccountViewCache:
         self._mailbox_states = mailbox_states
         self._reader = reader
         self._thread_links = thread_links
+        self._contents = contents
+        self._checks = BoundedCache[_ViewKey, _MailboxChecks](_CHECKS_MAX, len, keeps_newest=True)
         self._linker = ThreadLinker(thread_links)
         self._last_linked = BoundedCache[_ViewKey, tuple[tuple[int, ...], int]](_LINKED_ACCOUNTS_MAX, lambda _: 1)
         """The newest Emails and the number of messages of each view when its messages were last linked."""
@@ -151,12 +179,16 @@ class AccountViewCache:
         account = key[0]
         for _ in range(_ATTEMPTS):
             prefix, rows = await self._list_mailboxes(key, counted=False)
-            unchanged_views: list[MailboxView] = []
+            known_views: list[MailboxView] = []
+            checks: _MailboxChecks = {}
             if len(rows) > _OPENED_MAX:
+                known_views, checks = await self._find_checked_views(key, rows)
+            if len(rows) - len(known_views) > _OPENED_MAX:
                 # One query for all counters tells which mailboxes have changed.
                 prefix, rows = await self._list_mailboxes(key, counted=True)
-                unchanged_views = [view for row in rows if (view := self._find_unchanged(row, key)) is not None]
-            present = {view.row.id for view in unchanged_views}
+                await self._read_small_mailboxes(key, rows)
+                known_views = [view for row in rows if (view := self._find_unchanged(row, key)) is not None]
+            present = {view.row.id for view in known_views}
             others = [row for row in rows if row.id not in present]
             try:
                 read = await run_for_each(
@@ -165,7 +197,9 @@ class AccountViewCache:
             except NoSuchMailbox:
                 # A mailbox was renamed or deleted meanwhile.
                 continue
-            views = {view.row.id: view for view in sorted([*unchanged_views, *read], key=lambda view: view.row.name)}
+            views = {view.row.id: view for view in sorted([*known_views, *read], key=lambda view: view.row.name)}
+            if checks:
+                self._checks.put(key, checks)
             shares = await self._list_shares(account, views)
             return self._join(AccountView(*key, prefix, views, shares, await self._make_state_key(key)))
         raise NoSuchMailbox("the account's mailboxes changed during each of several readings")
@@ -208,7 +242,9 @@ class AccountViewCache:
         if "r" not in row.rights:
             return None
         if not row.messages:
-            return MailboxView(row, make_empty_version(row.highest_modseq), make_no_columns())
+            empty = MailboxView(row, make_empty_version(row.highest_modseq), make_no_columns())
+            self._views.put((row.id, key[1]), empty)
+            return empty
         cached = self._views.get((row.id, key[1]))
         if (
             cached is None
@@ -217,7 +253,52 @@ class AccountViewCache:
             or (cached.version.modseq, cached.row.uid_validity) != (row.highest_modseq, row.uid_validity)
         ):
             return None
-        return cached if cached.row == row else cached.with_row(row)
+        return self._update_row(key, cached, row)
+
+    def _update_row(self, key: _ViewKey, view: MailboxView, row: MailboxRow) -> MailboxView:
+        if view.row is not row and view.row != row:
+            view = view.with_row(row)
+            self._views.put((row.id, key[1]), view)
+        return view
+
+    async def _find_checked_views(
+        self, key: _ViewKey, rows: Sequence[MailboxRow]
+    ) -> tuple[list[MailboxView], _MailboxChecks]:
+        """Return the views that are current without a query, and the checks that hold once the others are read."""
+        account, user = key
+        views: list[MailboxView] = []
+        checks: _MailboxChecks = {}
+        if user != account:
+            # A check covers neither rights nor a private \Seen.
+            return views, checks
+        former_checks = self._checks.get(key) or {}
+        async for batch in iterate_slices(rows, self._pause, _CHECKS_PER_TURN):
+            for row in batch:
+                view = self._views.get((row.id, user))
+                check = former_checks.get(row.id)
+                if view is not None and check is not None and _has_reached(view, row) and check(view.version.modseq):
+                    views.append(self._update_row(key, view, row))
+                else:
+                    check = self._mailboxes.make_unchanged_check(row.id, account)
+                checks[row.id] = check
+        return views, checks
+
+    async def _read_small_mailboxes(self, key: _ViewKey, rows: Sequence[MailboxRow]) -> None:
+        """Cache the missing views of small mailboxes with a few queries. Only the owner's flags can be read so."""
+        account, user = key
+        if user != account:
+            return
+        small = [row for row in rows if 0 < row.messages <= _SMALL_MAX and (row.id, user) not in self._views]
+        by_id = {row.id: row for row in small}
+        for batch in split_sizes([row.messages + _MAILBOX_WEIGHT for row in small], _BATCH_WEIGHT_MAX):
+            for mailbox, (packed, page) in (await self._contents.read_contents(small[batch], _WANTED)).items():
+                row = by_id[mailbox]
+                columns = make_no_columns()
+                _add_page(columns, page)
+                columns = make_no_columns().extended(columns)
+                columns.modseq = row.highest_modseq
+                self._columns.setdefault((mailbox, row.uid_validity), columns)
+                self._views.put((mailbox, user), MailboxView(row, make_version(row.highest_modseq, packed), columns))
 
     async def _read_mailbox(self, key: _ViewKey, row: MailboxRow) -> MailboxView:
         version, is_settled = _HIDDEN, True
@@ -285,9 +366,5 @@ class AccountViewCache:
     async def _read_columns(self, mailbox: MailboxId, uids: "array[int]") -> EmailColumns:
         columns = make_no_columns()
         async for page in self._reader.read_columns(mailbox, uids, _WANTED):
-            columns.uids.extend(page.uids)
-            columns.emails.extend(page.emails)
-            columns.threads.extend(page.threads)
-            columns.arrived.extend(page.internal_dates)
-            columns.sizes.extend(page.sizes)
+            _add_page(columns, page)
         return columns if columns.uids == uids else await columns.with_missing(uids, self._pause)

@@ -66,7 +66,7 @@ class MailboxState:
         self.recent_from = opened.recent_from
         """Messages from this UID on were \\Recent at the last reading."""
         self.history_reach = opened.reach
-        self.version = _make_version(opened.mailbox.highest_modseq, opened.columns)
+        self.version = make_version(opened.mailbox.highest_modseq, opened.columns)
         self.keywords: Sequence[str] = opened.mailbox.keywords
         """The keywords seen in this mailbox, including those of own writes. A change makes a new object."""
         self.is_deleted = False
@@ -393,7 +393,8 @@ class MailboxState:
         self.log.warn("a mailbox could not be refreshed: {error}", event="mailbox-unrefreshed", error=failure.value)
 
 
-def _make_version(modseq: int, columns: PackedMessages) -> MailboxVersion:
+def make_version(modseq: int, columns: PackedMessages) -> MailboxVersion:
+    """Return the version of a mailbox that has just these messages."""
     return MailboxVersion(
         modseq, uids=columns.uids, flags=columns.flags, modseqs=columns.modseqs, keywords=columns.keywords
     )

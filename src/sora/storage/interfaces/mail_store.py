@@ -38,6 +38,7 @@ from sora.storage.interfaces.grants import GrantStore
 from sora.storage.interfaces.identities import IdentityStore
 from sora.storage.interfaces.journal import JournalStore
 from sora.storage.interfaces.leases import LeaseStore
+from sora.storage.interfaces.mailbox_contents import MailboxContentReader
 from sora.storage.interfaces.mailbox_events import MailboxEventStore
 from sora.storage.interfaces.masters import MasterStore
 from sora.storage.interfaces.model import (
@@ -517,6 +518,7 @@ class MailStore(TransactionalStore, Protocol):
     annotations: AnnotationStore
     text_indexes: TextIndexStore
     departures: Departures
+    mailbox_contents: MailboxContentReader
     thread_links: ThreadLinkStore
     object_changes: ObjectChangeLog
     identities: IdentityStore

@@ -41,6 +41,7 @@ from sora.storage.postgres.mail.deleted_mail import PostgresDeletedMail
 from sora.storage.postgres.mail.deliveries import PostgresDeliveries
 from sora.storage.postgres.mail.departures import PostgresDepartures
 from sora.storage.postgres.mail.descriptions import PostgresDescriptions
+from sora.storage.postgres.mail.mailbox_contents import PostgresMailboxContents
 from sora.storage.postgres.mail.mailbox_events import PostgresMailboxEvents
 from sora.storage.postgres.mail.mailboxes import PostgresMailboxes
 from sora.storage.postgres.mail.messages import PostgresMessages
@@ -150,6 +151,7 @@ class PostgresStore(MailStore):
         self.annotations = PostgresAnnotations(*parts)
         self.text_indexes = PostgresTextIndexes(*parts)
         self.texts = PostgresTexts(*parts)
+        self.mailbox_contents = PostgresMailboxContents(*parts)
         self.thread_links = PostgresThreadLinks(*parts)
         self.departures = PostgresDepartures(*parts)
         self.object_changes = PostgresObjectChanges(*parts)

@@ -34,6 +34,7 @@ class AccountViewTests(unittest.SynchronousTestCase):
             self.mailbox_states,
             reader,
             self.store.thread_links,
+            self.store.mailbox_contents,
             clock=clock,
             find_key=lambda: succeed(b"key"),
         )
@@ -47,7 +48,7 @@ class AccountViewTests(unittest.SynchronousTestCase):
     def insert(self, name: str) -> None:
         self.successResultOf(self.store.messages.insert([new_message(self.ids[name])]))
 
-    def test_building_an_account_view_does_not_open_empty_mailboxes(self) -> None:
+    def test_building_an_account_view_of_many_mailboxes_opens_only_changed_ones(self) -> None:
         self.patch(account_view_cache, "_OPENED_MAX", 2)
         for name in "ab":
             self.insert(name)
@@ -60,9 +61,8 @@ class AccountViewTests(unittest.SynchronousTestCase):
 
         self.patch(self.mailbox_states, "open_owned", record_open)
         self.assertEqual(self.read_uids_and_flags()["a"], ([1], [0]))
-        self.assertEqual(sorted(opened), ["a", "b"])
         self.assertEqual(self.read_uids_and_flags()["b"], ([1], [0]))
-        self.assertEqual(len(opened), 2)
+        self.assertEqual(opened, [])
         self.successResultOf(
             self.store.messages.store_flags(self.ids["a"], [FlagChange((1,), FlagChangeMode.ADD, SEEN, ())])
         )
@@ -70,6 +70,7 @@ class AccountViewTests(unittest.SynchronousTestCase):
         self.assertEqual(
             self.read_uids_and_flags(), {"INBOX": ([], []), "a": ([1], [SEEN]), "b": ([1, 2], [0, 0]), "c": ([], [])}
         )
+        self.assertEqual(sorted(opened), ["a", "b"])
 
     def test_forced_update_of_the_account_view_finds_mail_that_the_change_feed_missed(self) -> None:
         self.insert("a")

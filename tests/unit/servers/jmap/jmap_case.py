@@ -51,6 +51,7 @@ class JmapTestCase(UserApiTestCase):
                 services.mailbox_states,
                 services.reader,
                 store.thread_links,
+                store.mailbox_contents,
                 clock=self.clock,
                 find_key=services.sessions.get_signing_key,
             ),
