@@ -310,6 +310,17 @@ class PlaceComparisonTests(ComparisonCase):
         await self.follow()
         self.assertTrue((await self.read_progress()).is_current)
 
+    async def test_signs_show_the_writer_once_the_last_copied_segment_has_expired(self) -> None:
+        await self.store_segment()
+        await self.follow()
+        expired = await self.list_keys(names.LOG_PREFIX)
+        await self.store_segment()
+        await self.stored.delete(expired)
+        own = self.make_check().signs
+        self.assertEqual(await compare_with_place(self.stored, self.copies, signs=own), comparison.SAME)
+        await self.give_foreign_sign(objects=self.copies)
+        self.assertEqual(await compare_with_place(self.stored, self.copies, signs=own), comparison.PLACE_HAS_PARTED)
+
     async def test_another_place_ends_the_waiting_and_the_sign_ins(self) -> None:
         self.sign_in()
         await self.store.journal.record_place_check("former", comparison.PLACE_IS_AHEAD.advice)

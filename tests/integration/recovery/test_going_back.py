@@ -130,6 +130,28 @@ class GoingBackTests(InstallationCase):
         self.assertIn("may choose a later state", await self.read_warnings_at(await self.write_journal()))
         self.assertEqual(await self.read_warnings_at(before), "")
 
+    async def test_old_copy_keeps_its_own_message_and_drops_one_that_has_left(self) -> None:
+        await self.queue_redirect("sent")
+        await self.write_journal()
+        copy = await self.copy_database()
+        await self.store.outbox.record_sent([id for (id,) in self.sql("SELECT id FROM outbox")])
+        await self.write_journal()
+        await self.use_database(copy)
+        await self.queue_redirect("own")
+        await self.import_objects()
+        self.assertEqual(self.sql(QUEUE), [("own", True)])
+
+    async def test_message_that_an_old_copy_has_cancelled_stays_cancelled(self) -> None:
+        cancelled = await self.send_later("cancelled", self.ann)
+        await self.write_journal()
+        copy = await self.copy_database()
+        await self.deliver("later")
+        await self.write_journal()
+        await self.use_database(copy)
+        await self.store.submissions.cancel(self.ann, cancelled)
+        await self.import_objects()
+        self.assertEqual(self.sql(QUEUE), [])
+
     async def create_team(self, member: str) -> AccountId:
         team = await self.create_account(TEAM, None)
         await self.store.accounts.set_kind(team, AccountKind.TEAM)

@@ -14,6 +14,7 @@ from sora.recovery.restore.plan import (
     StateOffer,
     StateSearch,
     choose_search,
+    needs_last_segment,
     plan_restore,
 )
 from sora.recovery.restore.state_choice import LATEST, choose_backup
@@ -70,6 +71,14 @@ class RestorePlanTests(MemoryBackupCase):
             ({"may_survive": True, "replace": False}, "COPY_BODIES"),
         ):
             self.assertEqual([step.action.name for step in self.make_plan(**changes).steps], actions.split(), changes)
+
+    def test_only_the_latest_state_needs_the_last_segment(self) -> None:
+        self.assertTrue(needs_last_segment(self.make_situation(at=LATEST)))
+        self.assertFalse(needs_last_segment(self.make_situation()))
+
+    def test_later_mail_is_named_only_if_there_may_be_some(self) -> None:
+        self.assertIn("later mail", self.make_plan(has_later_state=True).describe_steps()[-1])
+        self.assertNotIn("later mail", self.make_plan().describe_steps()[-1])
 
     def test_each_obstacle_is_refused_with_its_reason(self) -> None:
         for changes, reason in (

@@ -43,6 +43,7 @@ SELECT md5(ROW(o.reason, o.sender, o.recipient, md5(o.head), b.hash, extract(epo
 """
 _FIND_SUBMISSION: Final = f"""
 SELECT s.id, s.status = 'canceled' OR bool_or(r.address = %(recipient)s AND r.outcome <> 'queued'),
+       s.status = 'canceled' OR bool_or(r.address = %(recipient)s AND r.outcome NOT IN ('queued', 'failed')),
        to_json(s)::text, json_agg(r)::text
   FROM {_SUBMISSIONS} JOIN submission_recipients AS r ON r.submission_id = s.id
  WHERE a.permanent_id = %(account)s::uuid AND {_SUBMISSION_KEY} = %(key)s GROUP BY s.id
@@ -122,6 +123,8 @@ class _SubmissionEntry:
 
     id: int
     has_ended: bool
+    is_final: bool
+    """Whether it has left or was cancelled. A later state may have retried one that has only failed."""
     row: str
     recipients: str
 
@@ -197,7 +200,7 @@ class QueueMerge:
         store = self._site.store
         own = await _find_submission(store, entry)
         message = await self._source.store.outbox.find_message(entry.id)
-        if message is None or (own and own.has_ended and not self._is_later):
+        if message is None or (own and (own.is_final if self._is_later else own.has_ended)):
             return
         accounts = await store.database.fetch(_FIND_ACCOUNT, {"account": entry.account})
         account, address = accounts[0] if accounts else (None, message.sender)
