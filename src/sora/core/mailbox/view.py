@@ -60,9 +60,13 @@ class ViewAnnouncement:
     recent: int | None = None
     changed: Sequence[tuple[int, int]] = ()
     """(sequence number after the expunges, UID) of messages whose flags changed, ascending."""
+    must_end: bool = False
+    """Whether a fail-over has brought a message back among the known ones. IMAP cannot announce that."""
 
     def __bool__(self) -> bool:
-        return bool(self.expunged or self.changed) or self.exists is not None or self.recent is not None
+        return (
+            bool(self.expunged or self.changed or self.must_end) or self.exists is not None or self.recent is not None
+        )
 
 
 _NO_NEWS: Final = ViewAnnouncement()
@@ -414,6 +418,10 @@ class SessionView:
             return _NO_NEWS
         before = self._known.uids
         changed = self._advance_to(version, keep=expunges is ExpungePolicy.FORBIDDEN)
+        if version.uids is not before and self._uids:
+            present_count = bisect_right(version.uids, self._uids[-1])
+            if present_count > len(self._uids) - len(self._gone):
+                return ViewAnnouncement(must_end=True)
         expunged: list[int] = []
         vanished: list[int] = []
         if expunges is ExpungePolicy.ALLOWED and self._gone:

@@ -101,6 +101,8 @@ def _send_announcement(session: ImapSession, announcement: ViewAnnouncement) -> 
     """Send an announcement: EXPUNGEs, then EXISTS and RECENT, then flags."""
     if not announcement:
         return
+    if announcement.must_end:
+        session.send_bye("the selected mailbox was set back: connect again")
     if announcement.expunged:
         _send_expunged(session, announcement.vanished if session.qresync else announcement.expunged)
     if announcement.exists is not None:

@@ -44,6 +44,16 @@ class AdjacentUidTests(unittest.SynchronousTestCase):
         self.assertEqual(list(find_positions(uids, [*uids[50:80], 11, 500])), [*range(50, 80), -1, -1])
 
 
+class SetBackTests(unittest.SynchronousTestCase):
+    def test_returning_message_ends_the_session_and_shifts_no_number(self):
+        for back in (version(1, 2, 3), version(1, 2)):
+            before = version(1, 3)
+            view = SessionView(before, recent_from=9)
+            after = before.replace(20, uids=back.uids, flags=back.flags, modseqs=back.modseqs, keywords={})
+            self.assertTrue(view.update(after, ExpungePolicy.ALLOWED).must_end)
+            self.assertEqual(view.uid_at(2), 3)
+
+
 class MessageNumberTests(unittest.SynchronousTestCase):
     def resolved(self, view, *ranges, by_uid=True):
         return [uid for _, uid in view.select_messages(UidSet(ranges), by_uid=by_uid)]
