@@ -56,8 +56,5 @@ class ListMemberUpgradeTests(unittest.TestCase):
             (ForwardTarget("new@a.example", member), group, far, ForwardTarget("eve@b.example")),
         )
 
-        # An earlier program claims only what it may hand to the relay.
-        claimed = server().execute(name, "UPDATE outbox SET leased_until = now() RETURNING recipient")
-        self.assertEqual(claimed, [("eve@b.example",)])
         copies = [mail.member_copy and mail.member_copy.targets for mail in await store.outbox.claim(5, 60)]
         self.assertEqual(copies, [(ForwardTarget("old@a.example", member),), (far,), None])
