@@ -275,6 +275,13 @@ class Invocation:
 
         return find_host_role(self.load_configuration()) is not HostRole.STORE
 
+    def require_mail_store(self) -> None:
+        """End the command on a proxy, before it asks for options or changes anything. A cell may still have a store."""
+        from sora.config.host_role import make_proxy_refusal
+
+        if self.is_on_proxy and self.load_configuration().cells is None:
+            exit_with_error(make_proxy_refusal("mail"))
+
     @property
     def reaches_accounts(self) -> bool:
         """Whether commands can look accounts up, in a database or through another host's HTTP API."""

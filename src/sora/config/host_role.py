@@ -38,9 +38,4 @@ def find_host_role(configuration: Configuration) -> HostRole:
 
 def make_proxy_refusal(missing: str = "accounts or mail") -> NothingKept:
     """Return the error for a command that needs something which a proxy does not have."""
-    return NothingKept(
-        [
-            f"this host runs only proxies, and has no {missing}: run the command on a backend, "
-            "or name a backend's HTTP API in [admin_cli]"
-        ]
-    )
+    return NothingKept([f"this host runs only proxies, and has no {missing}: run the command on a backend"])

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 import attrs
 
 from sora.auth.api_key import EXAMPLE_KEY_WARNING, is_example_key
+from sora.config.host_role import HostRole, find_host_role
 from sora.config.model import Configuration
 from sora.config.secret import Secret
 from sora.config.servers import HTTP_API, MAIL
@@ -299,7 +300,7 @@ def _check_exposure(configuration: Configuration) -> Iterator[ConfigurationRemar
             yield _make_warning("database.allow_unsafe", "acknowledged mail may be lost")
     if s3 is not None and not s3.verify:
         yield _make_warning("s3.verify", "the store's certificate is not checked")
-    if s3 is None and database is not None:
+    if s3 is None and database is not None and find_host_role(configuration) is HostRole.STORE:
         yield _make_warning("s3", "bodies are stored in a directory of this node only; other nodes cannot read them")
 
 

@@ -2,6 +2,7 @@
 
 import imaplib
 import json
+import socket
 import ssl
 import subprocess
 from functools import partial
@@ -10,6 +11,7 @@ from typing import Any
 from twisted.internet import reactor
 from twisted.internet.threads import deferToThread
 
+from sora.app.control.client import shorten_socket_path
 from sora.app.single_process import SingleProcessServer
 from sora.config.load import load_configuration
 from tests.integration import warm
@@ -53,6 +55,34 @@ class ProxyHostTests(ProxyTests):
         for command in ("accounts list", "migrate up", "check"):
             self.assertIn("run the command on a backend", (await self.run_admin(*command.split(), expect=2)).stderr)
         self.assertEqual(list(left.parent.rglob("*")), [left])
+
+    @long_test
+    async def test_commands_about_mail_are_refused_before_they_reach_the_database_of_a_proxy(self) -> None:
+        self.write_config(f'[database]\nhosts = ["{HOST}"]\nport = {free_ports(1)[0]}\n', imap_proxy=1143)
+        importing = ["import-maildir", "--email", ANNA, "--path", str(self.state)]
+        for words in (["backup"], ["restore", "--replace"], importing):
+            self.assertIn("run the command on a backend", (await self.run_admin(*words, expect=2)).stderr)
+        self.assertNotIn("bodies", (await self.run_admin("config", "check")).stdout)
+
+    @long_test
+    async def test_checks_miss_neither_a_store_nor_a_relay(self) -> None:
+        self.write_config(imap_proxy=1143)
+        self.assertIn("is valid", (await self.run_admin("config", "check", "--connect")).stdout)
+        self.assertEqual((await self.run_admin("doctor", "relay", "backups")).stdout.count("only proxies"), 2)
+
+    @long_test
+    async def test_health_names_a_plugin_that_has_died_but_none_that_was_stopped(self) -> None:
+        imap, _ = self.start_scripted_server(GREETING)
+        await self.proxy("imap_proxy", imap)
+        self.write_config(imap_proxy=imap)
+        plugin = SingleProcessServer(load_configuration(self.config), only="imap_proxy", reactor=reactor)
+        plugin.startService()
+        await plugin.ready
+        await plugin.stopService()
+        with shorten_socket_path(self.state / "proxy/control-lmtp") as path, socket.socket(socket.AF_UNIX) as left:
+            left.bind(path)
+        self.assertIn("degraded: the plugin for lmtp has died", (await self.run_admin("health")).stdout)
+        self.assertIn("lmtp has died", (await self.run_admin("health", "--detailed", expect=1)).stderr)
 
     async def test_drain_reaches_all_plugins_of_a_host(self) -> None:
         imap, _ = self.start_scripted_server(GREETING)

@@ -62,6 +62,7 @@ def backup(invocation: Invocation, /, *, place: str | None, keep: float | None, 
     missing in the backup or on the server; no older backup expires then. Between the backups in backup.place, the
     server copies its changes there.
     """
+    invocation.require_mail_store()
     progress = TerminalProgress("backup")
 
     async def work(reactor: "Reactor") -> dict[str, Any]:

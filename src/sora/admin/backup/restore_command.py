@@ -135,8 +135,10 @@ def restore(
     elif mode["checks"]:
         _check_backup(request)
     elif mode["emails"]:
+        invocation.require_mail_store()
         accounts.restore_accounts(request)
     elif mode["bodies"]:
+        invocation.require_mail_store()
         _restore_bodies(request)
     elif mode["files"]:
         _extract_files(request, mode["files"])
@@ -145,6 +147,7 @@ def restore(
     elif mode["new_host"]:
         _restore_host(request, replace=mode["replace"], asks=not mode["yes"])
     else:
+        invocation.require_mail_store()
         _restore_everything(request, replace=mode["replace"], is_rehearsal=mode["rehearse"], is_dry_run=mode["dry_run"])
 
 

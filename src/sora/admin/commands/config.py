@@ -37,6 +37,7 @@ def check(invocation: Invocation, *, connect: bool, as_json: bool) -> None:
 
     Exit code 2 if something is wrong.
     """
+    from sora.config.host_role import find_host_role
     from sora.host.configuration_check import RemarkSeverity, check_configuration
 
     invocation.explain_config()
@@ -55,9 +56,12 @@ def check(invocation: Invocation, *, connect: bool, as_json: bool) -> None:
     _print_remarks(remarks, as_json=as_json)
     if wrong:
         sys.exit(MISUSED)
-    if connect:
+    text = "the configuration is valid"
+    if connect and (find_host_role(configuration).has_accounts or configuration.cells is not None):
         _print_remarks(invocation.run_with_storage(_check_stores), as_json=as_json)
-    text = "the configuration is valid" + (", and its stores can be reached" if connect else "")
+        text += ", and its stores can be reached"
+    elif connect:
+        text += "; a proxy has no stores, and `sora-admin backends list` shows what it reaches"
     if as_json:
         print_json({"weight": RemarkSeverity.INFO.value, "where": "", "text": text})
     else:

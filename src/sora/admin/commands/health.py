@@ -11,7 +11,7 @@ import click
 
 from sora.admin.invocation import Invocation, exit_refused, exit_with_error, pass_invocation
 from sora.admin.terminal import COLUMN_GAP, TerminalTable, json_option, print_json, print_text
-from sora.app.control.client import ControlRequestRefused, ServerNotRunning, send_control_request
+from sora.app.control.client import ControlRequestRefused, ServerNotRunning, describe_dead_plugins, send_control_request
 from sora.config.model import Configuration
 from sora.core.process_requests import (
     CLUSTER_STATUS,
@@ -53,6 +53,8 @@ def health(invocation: Invocation, *, detailed: bool, as_json: bool) -> None:
     if troubled and detailed and not as_json:
         # The table has the details.
         reasons = [f"parts with a problem: {', '.join(part.name for part in troubled)}"]
+    if detailed and not far_away:
+        reasons += describe_dead_plugins(configuration.embedded.state)
     trouble = "; ".join(filter(None, (trouble, *reasons)))
     if as_json:
         shown_parts = [
@@ -121,6 +123,7 @@ def _print_summary(configuration: Configuration) -> None:
     # The running server may have an earlier version or configuration.
     with suppress(ServerNotRunning, ControlRequestRefused):
         impairment = _join_reasons(send_control_request(state, IMPAIRMENT, NoDetails()))
+    impairment = _join_reasons([impairment, *describe_dead_plugins(state)])
     print_text(f"degraded: {impairment}" if impairment else "ok")
     if configuration.cluster.enabled:
         with suppress(ServerNotRunning, ControlRequestRefused):

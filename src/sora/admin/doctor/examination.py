@@ -23,7 +23,14 @@ from sora.core.errors import NothingKept, SoraError
 from sora.host.checks.address_checks import check_addresses
 from sora.host.checks.cell_checks import check_cells
 from sora.host.checks.dns_checks import check_dns
-from sora.host.checks.examined_service import NO_DATABASE, DoctorFinding, ExaminedService, SkippedCheck, make_failure
+from sora.host.checks.examined_service import (
+    NO_DATABASE,
+    ONLY_PROXIES,
+    DoctorFinding,
+    ExaminedService,
+    SkippedCheck,
+    make_failure,
+)
 from sora.host.checks.forward_checks import check_forwards
 from sora.host.checks.host_probe import HostProbe
 from sora.host.checks.journal_checks import check_journal
@@ -71,6 +78,8 @@ CHECKS: Final[dict[str, Check]] = {
     "backups": check_backups,
 }
 """All checks in the order in which they run. Functions that are not coroutines may block."""
+BACKEND_CHECKS: Final = (check_mail, check_attachments, check_journal, check_backups)
+"""The checks that have nothing to examine on a proxy."""
 DOMAINS_MAX: Final = 20
 """Domains that are examined if none is named."""
 AUDIT_TIMEOUT: Final = 5.0
@@ -113,6 +122,8 @@ async def run_checks(
 
 async def run_check(check: Check, service: ExaminedService) -> list[DoctorFinding]:
     """Run a check. If it fails itself, return that as its finding."""
+    if check in BACKEND_CHECKS and service.is_on_proxy:
+        return [ONLY_PROXIES]
     try:
         if inspect.iscoroutinefunction(check):
             return await check(service)  # type: ignore[no-any-return]

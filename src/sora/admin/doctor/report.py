@@ -139,7 +139,10 @@ async def _run_due_checks(service: ExaminedService, history: FindingHistory) -> 
     now = service.clock.seconds()
     if service.storage is not None:
         history.domains = list(service.domains) or history.domains
-        if service.configuration.database is not None:
+        if service.is_on_proxy:
+            # With the lease, it would keep all backends from reporting on the journal and the backups.
+            history.reports_shared_checks = False
+        elif service.configuration.database is not None:
             # While the database cannot be written, each node keeps its role.
             with suppress(SoraError):
                 await _limit_time(_renew_lease(service.storage.store.leases, history), DATABASE_TIMEOUT, service.clock)

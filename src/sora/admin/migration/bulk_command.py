@@ -144,6 +144,7 @@ def run_bulk_command(
 
     `options` are further ones of `open_bulk_run`.
     """
+    invocation.require_mail_store()
     configuration = invocation.load_configuration()
     on_report = partial(print_report, as_json=as_json, dry_run=dry_run)
 

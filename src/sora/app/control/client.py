@@ -1,6 +1,7 @@
 """Sends requests of `sora-admin` to the server that runs with a state directory (see `app/control/server`)."""
 
 import contextlib
+import errno
 import json
 import os
 import socket
@@ -99,6 +100,19 @@ def _list_sockets(state: Path) -> list[Path]:
     with contextlib.suppress(OSError):
         paths += sorted(state.glob(f"{SOCKET_NAME}-*"))
     return paths
+
+
+def describe_dead_plugins(state: Path) -> list[str]:
+    """Name the plugins that have died: one that stops removes its socket."""
+    descriptions = []
+    for path in _list_sockets(state)[1:]:
+        # Requests report all other errors.
+        with contextlib.suppress(OSError), _pin_socket_path(path) as pinned, socket.socket(socket.AF_UNIX) as line:
+            line.settimeout(ANSWER_TIMEOUT)
+            if line.connect_ex(pinned) == errno.ECONNREFUSED:
+                name = path.name.removeprefix(f"{SOCKET_NAME}-")
+                descriptions.append(f"the plugin for {name} has died: start it again, or remove {path}")
+    return descriptions
 
 
 def _exchange_lines(path: Path, request_line: bytes, timeout: float | None) -> Any:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
+from sora.config.host_role import HostRole, find_host_role
 from sora.config.location import format_config_option
 from sora.config.model import Configuration
 from sora.host.configuration_check import RemarkSeverity
@@ -40,6 +41,7 @@ class FailedCheck(DoctorFinding):
 
 
 NO_DATABASE: Final = SkippedCheck(RemarkSeverity.INFO, "this host has no database that can be opened", "")
+ONLY_PROXIES: Final = SkippedCheck(RemarkSeverity.INFO, "this host runs only proxies: check that on a backend", "")
 
 
 def skip_check(reason: str) -> list[DoctorFinding]:
@@ -93,6 +95,11 @@ class ExaminedService:
         """Tell whether Postfix uses postsrsd as quickstart sets it up. Blocks, and raises `HostCommandFailed`."""
         last_map = REVERSE_MAP.rpartition(",")[2]
         return self.host.has_postfix() and last_map in self.host.read_postfix_list("recipient_canonical_maps")
+
+    @property
+    def is_on_proxy(self) -> bool:
+        """Whether this host runs only proxies, and lacks a store."""
+        return find_host_role(self.configuration) is not HostRole.STORE
 
     def format_command(self, words: str) -> str:
         """Return a command line of `sora-admin` that uses the same configuration file."""

@@ -16,6 +16,7 @@ from sora.core.limits import FREE_SPACE_FACTOR
 from sora.core.listening import TcpAddress
 from sora.host.checks.examined_service import (
     NO_DATABASE,
+    ONLY_PROXIES,
     DoctorFinding,
     ExaminedService,
     make_error,
@@ -91,6 +92,8 @@ async def check_storage(service: ExaminedService) -> list[DoctorFinding]:
     step = f"{service.format_command('config check --connect')} shows what to correct"
     if service.storage is None:
         return [make_error(service.storage_problem, step)] if service.storage_problem else [NO_DATABASE]
+    if service.is_on_proxy:
+        return [ONLY_PROXIES]
     overview = await service.read_health(service.storage)
     return [
         (make_warning if part.status is Status.DEGRADED else make_error)(f"{part.name}: {part.detail}", step)
@@ -368,6 +371,8 @@ def _check_smarthost_refusals(service: ExaminedService) -> list[DoctorFinding]:
 
 
 async def _check_outbox(service: ExaminedService) -> list[DoctorFinding]:
+    if service.is_on_proxy:
+        return [ONLY_PROXIES]
     if not service.configuration.relay.type:
         file = service.config or HOST_FILE
         step = f'add to {file}: [relay] with type = "smtp", smtp_host = "127.0.0.1:25", smtp_tls = false'

@@ -203,6 +203,14 @@ class ReportTests(CliTestCase):
             subjects.append(self.run_report(server=[BROKEN], storage=[BROKEN], disk=[FULL]))
         self.assertEqual(subjects, ["mail is at risk (disk)"] * 2 + ["", "", "mail is at risk (server, storage)", ""])
 
+    def test_proxy_with_the_database_leaves_the_shared_checks_to_a_backend(self) -> None:
+        backend = f'{self.config.read_text()}[database]\nhosts = ["/nowhere"]\n'
+        proxy = f'{backend}[servers.imap_proxy]\naddr = "127.0.0.1:1143"\nremote_addrs = ["127.0.0.1:143"]\n'
+        for self.node, text in (("one", proxy), ("two", backend)):
+            self.config.write_text(text)
+            self.run_report(0, dns=[BROKEN], disk=[FULL])
+        self.assertEqual([b"it is broken" in letter.content for letter in self.sent], [False, True])
+
     def test_message_that_cannot_leave_is_tried_again_and_after_an_hour_queued_also_for_root(self) -> None:
         async def refuse(*_: object) -> None:
             raise Temporary("451 later")
