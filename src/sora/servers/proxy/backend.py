@@ -68,6 +68,8 @@ class Backend:
     """Whether no connection got any data during the latest check. One late answer to a client does not show that."""
     heard_at: float = -math.inf
     """When any connection last received data."""
+    signed_in_at: float = -math.inf
+    """When it last accepted a sign-in."""
     readiness: Readiness = READY
     """What the latest greeting said."""
     takes_passwords: bool = True
@@ -86,7 +88,7 @@ class Backend:
     connections: int = 0
     """Number of open connections, health checks included."""
     addresses: list[str] = attrs.field(factory=list)
-    """The addresses of the host name, the one that answered last first; an IP address has only itself."""
+    """The addresses of the host name, those that have failed at the end; an IP address has only itself."""
     resolved_at: float = -math.inf
     accepts_xclient: bool = False
     """Whether the backend accepts XCLIENT, as its greeting says."""

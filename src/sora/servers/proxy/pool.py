@@ -489,7 +489,10 @@ class BackendPool:
         caller = None if options.uses_starttls else options.tls_clients.get(backend.host)
         reason, proven = "its name has no address", False
         ttl = options.name_ttl if backend.state is BackendState.SERVES else FAILED_NAME_TTL
-        for address in await find_addresses(backend, self._reactor, ttl=ttl, timeout=options.connect_timeout):
+        addresses = await find_addresses(backend, self._reactor, ttl=ttl, timeout=options.connect_timeout)
+        # A check must have time left for the next address.
+        timeout = min(options.connect_timeout, CONNECT_TIME_MAX) / (2 if len(addresses) > 1 else 1)
+        for address in addresses:
             first = proxy_header.encode_header(origin, address, backend.port) if options.sends_proxy_header else b""
             try:
                 await connect_to_host(
@@ -497,15 +500,15 @@ class BackendPool:
                     backend.port,
                     link,
                     reactor=self._reactor,
-                    timeout=min(options.connect_timeout, CONNECT_TIME_MAX),
+                    timeout=timeout,
                     tls_client=caller,
                     first_data=first,
                 )
             except HostUnreachable as error:
                 reason, proven = str(error), isinstance(error, HostSilent)
+                if address in backend.addresses:
+                    backend.addresses.remove(address)
+                    backend.addresses.append(address)
                 continue
-            if address in backend.addresses[1:]:
-                backend.addresses.remove(address)
-                backend.addresses.insert(0, address)
             return
         raise BackendUnavailable(reason, proven=proven)

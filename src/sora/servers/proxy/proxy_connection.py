@@ -42,6 +42,8 @@ from sora.servers.proxy.pool import BackendPool
 
 QUIET_TIME: Final = 1.0
 """Seconds of silence after which an answer counts as complete, so that a closing message may follow."""
+BUSY_TIME: Final = 10.0
+"""Seconds after a backend has accepted a sign-in in which the timeout of another one shows only a long queue."""
 HOPS_MAX: Final = 5
 """Maximum number of proxies in a row; more are taken for a loop."""
 HALF_CLOSED_TIME_MAX: Final = 60.0
@@ -260,7 +262,9 @@ class ProxyConnection(ClientConnection[E]):
             try:
                 return link, await self._present_credentials(link, credentials, ask)
             except BackendUnavailable as error:
-                pool.record_failure(link.backend, error)
+                is_busy = error.proven and self.wheel.now() - link.backend.signed_in_at < BUSY_TIME
+                if not is_busy:
+                    pool.record_failure(link.backend, error)
                 if credentials.password is None or not link.has_better_backend:
                     raise NoBackendAvailable(NO_BACKEND_TEXT) from None
             except BackendDeclined as declined:
@@ -285,6 +289,7 @@ class ProxyConnection(ClientConnection[E]):
             welcome = await self.sign_in_to_backend(link, credentials, ask)
             if welcome:
                 link.backend.refusals = 0
+                link.backend.signed_in_at = self.wheel.now()
         finally:
             if not welcome:
                 link.close()

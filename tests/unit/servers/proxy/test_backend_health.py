@@ -1,25 +1,34 @@
 """Tests of the states of backends, and of which sessions a proxy ends. The test plays the network."""
 
 from typing import Any
+from unittest.mock import Mock
 
-from twisted.internet.defer import succeed
+from twisted.internet.defer import CancelledError, succeed
 from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransportWithDisconnection
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora import aio
+from sora.core.limits import BACKEND_SIGN_IN_TIME_MAX
 from sora.core.origin import ForwardedOrigin
 from sora.core.readiness import NodeState, Readiness
-from sora.net.outgoing import HostUnreachable
+from sora.net.outgoing import HostSilent, HostUnreachable
 from sora.net.timer_wheel import TimerWheel
 from sora.servers.proxy import pool
 from sora.servers.proxy.backend import REFUSING_TIME, Backend, BackendState
-from sora.servers.proxy.backend_connection import BackendConnection, BackendUnavailable
+from sora.servers.proxy.backend_connection import (
+    BackendConnection,
+    BackendUnavailable,
+    NoBackendAvailable,
+    make_password_credentials,
+)
 from sora.servers.proxy.backend_health import BackendHealth
+from sora.servers.proxy.imap import ImapProxyConnection
 from sora.servers.proxy.imap_dialogue import ImapDialogue
 
 ANNA = "anna@example.org"
 HOME, OTHER = "127.0.0.2", "127.0.0.3"
+FIREWALLED = "::1"
 
 
 def make_greeting(state: NodeState = NodeState.READY) -> bytes:
@@ -42,12 +51,14 @@ class SignedInClient:
 
 
 class BackendHealthTests(SynchronousTestCase):
+    latency = 0.0
+
     def setUp(self) -> None:
         self.clock: Any = Clock()
         self.greetings = {HOME: make_greeting(), OTHER: make_greeting()}
         """By address. Other addresses refuse connections."""
         self.addresses = {"home": HOME, "other": OTHER}
-        self.patch(aio, "resolve_host", lambda host, _: succeed([self.addresses[host]]))
+        self.patch(aio, "resolve_host", lambda host, _: succeed(self.addresses[host].split()))
         self.patch(pool, "connect_to_host", self.accept_connection)
         self.home, self.other = (Backend(host=host, port=143, hash_key=host) for host in self.addresses)
         self.pool = pool.BackendPool(
@@ -65,7 +76,12 @@ class BackendHealthTests(SynchronousTestCase):
         self.link = self.successResultOf(self.connect())
         self.link.start_forwarding(self.client)
 
-    async def accept_connection(self, address: str, port: int, link: BackendConnection, **_: Any) -> None:
+    async def accept_connection(self, address: str, port: int, link: BackendConnection, **options: Any) -> None:
+        if address == FIREWALLED:
+            await aio.sleep(self.clock, options["timeout"])
+            raise HostSilent("it does not answer")
+        if self.latency:
+            await aio.sleep(self.clock, self.latency)
         if address not in self.greetings:
             raise HostUnreachable("Connection refused")
         transport: Any = StringTransportWithDisconnection()
@@ -77,6 +93,14 @@ class BackendHealthTests(SynchronousTestCase):
 
     def connect(self) -> Any:
         return aio.start(self.pool.connect_user(ANNA, ForwardedOrigin()))
+
+    def sign_in(self, send_credentials: Any) -> Any:
+        """Begin a client's sign-in, in which a function plays the exchange with the backend."""
+        client = ImapProxyConnection(Mock(pool=self.pool, dialogue=Mock(send_credentials=send_credentials)))
+        client.wheel = self.pool.wheel
+        client.transport = Mock()
+        self.patch(client, "make_client_origin", ForwardedOrigin)
+        return aio.start(client._reach_account(ANNA, make_password_credentials(ANNA, b"secret"), Mock()))
 
     def wait(self, seconds: float) -> None:
         self.clock.pump([0.5] * int(seconds * 2))
@@ -137,6 +161,17 @@ class BackendHealthTests(SynchronousTestCase):
             self.wait(2)
         self.assertEqual((waiting in self.home.sessions, self.client.ending), (True, ""))
 
+    def test_sign_in_that_takes_too_long_counts_against_a_node_only_if_it_signs_nobody_in(self) -> None:
+        for signs_others_in in (True, False):
+            waiting = self.sign_in(lambda link, *_: link.read_line())
+            self.wait(BACKEND_SIGN_IN_TIME_MAX - 1)
+            if signs_others_in:
+                self.successResultOf(self.sign_in(lambda *_: succeed(([], b"OK"))))
+            self.wait(3)
+            self.assertEqual(self.home.changed_at < 0, signs_others_in)
+            waiting.cancel()
+            self.failureResultOf(waiting, NoBackendAvailable if signs_others_in else CancelledError)
+
     def test_node_that_refuses_connections_may_finish_its_sessions(self) -> None:
         del self.greetings[HOME]
         self.wait(60)
@@ -149,6 +184,18 @@ class BackendHealthTests(SynchronousTestCase):
         self.greetings["127.0.0.4"] = greeting
         self.wait(10)
         self.assertIs(self.home.state, BackendState.SERVES)
+
+    def test_node_whose_first_address_is_silent_is_reached_at_its_second(self) -> None:
+        self.addresses["home"] = f"{FIREWALLED} {HOME}"
+        self.home.addresses = []
+        self.latency = 0.1
+        self.wait(60)
+        self.assertEqual((self.home.state, self.client.ending), (BackendState.SERVES, ""))
+
+    def test_node_keeps_its_users_while_its_name_cannot_be_resolved(self) -> None:
+        self.addresses["home"] = ""
+        self.wait(self.pool.connect_options.name_ttl + 20)
+        self.assert_routing(self.home, "")
 
     def test_backend_that_takes_no_passwords_is_unready(self) -> None:
         self.greetings[HOME] = b"* OK [CAPABILITY IMAP4rev1 STARTTLS LOGINDISABLED] hello\r\n"
