@@ -38,7 +38,7 @@ from sora.protocols.jmap.errors import MethodError, RequestError
 from sora.protocols.jmap.json_text import join_pieces, write_json_pieces
 from sora.protocols.jmap.requests import JmapRequest, make_size_error, parse_request
 from sora.servers.http.cors import CorsPolicy
-from sora.servers.http.exchange import HttpAnswer, HttpRequestData
+from sora.servers.http.exchange import HttpAnswer, HttpRequestData, run_while_present
 from sora.servers.http.operation import decode_uri_part
 from sora.servers.http.operation_runner import OPERATION_TIMEOUT, check_body_kept, encode_json, make_error_answer
 from sora.servers.http.problem import CONTENT_TYPE, RequestProblem
@@ -338,7 +338,8 @@ class JmapResponder:
             if parse_claim(name, "").master:
                 raise AuthorizationFailed("masters do not sign in here")
             gate.refuse_cleartext(visitor.peer, secure=visitor.secure)
-            entered = await gate.authenticator.sign_in(name, password, **sign_in_options)
+            signing_in = gate.authenticator.sign_in(name, password, **sign_in_options)
+            entered = await run_while_present(request.client, signing_in)
         gate.authenticator.remember_sign_out(entered)
         if entered.has_only_inbox:
             await visitor.services.mailboxes.create_default_mailboxes(entered.account)

@@ -29,7 +29,7 @@ from sora.core.errors import (
     SoraError,
 )
 from sora.core.ids import AccountId
-from sora.servers.http.exchange import HttpAnswer, HttpRequestData
+from sora.servers.http.exchange import HttpAnswer, HttpRequestData, run_while_present
 from sora.servers.http.operation_runner import encode_json
 from sora.servers.http.problem import RequestProblem
 from sora.servers.use_cases.factor_calls import ENROL, PROVE, FactorCalls
@@ -143,7 +143,7 @@ class BrowserSignIn:
         if parse_claim(address, "").master:
             raise AuthorizationFailed("masters cannot sign in to pages")
         gate, peer = self.gate, call.visitor.peer
-        user = await gate.authenticator.sign_in(
+        signing_in = gate.authenticator.sign_in(
             address,
             password.encode("utf-8", "replace"),
             mechanism="HTTP",
@@ -151,6 +151,7 @@ class BrowserSignIn:
             peer=peer,
             rules=gate.rules,
         )
+        user = await run_while_present(call.request.client, signing_in)
         gate.release_connection(gate.count_connection(user, peer), peer)
         if user.cached_login is None or (self.owners_only and not await self.sessions.has_owner_password(user)):
             raise AuthenticationFailed("sign in with the account's main password")

@@ -5,6 +5,7 @@ from http import HTTPStatus
 from sora.auth.claims import parse_claim
 from sora.auth.sessions import IssuedToken
 from sora.core.errors import AuthorizationFailed, NotPermitted
+from sora.servers.http.exchange import run_while_present
 from sora.servers.http.problem import RequestProblem
 from sora.servers.use_cases.caller import AnonymousCaller, SignedInCaller
 
@@ -14,9 +15,10 @@ async def open_session(visitor: AnonymousCaller, address: str, password: str) ->
     if parse_claim(address, "").master:
         raise AuthorizationFailed("masters cannot sign in to the user API")
     gate, services = visitor.services.gate, visitor.services
-    user = await gate.admit_with_password(
+    signing_in = gate.admit_with_password(
         address, password.encode("utf-8", "replace"), mechanism="HTTP", peer=visitor.peer, secure=visitor.secure
     )
+    user = await run_while_present(visitor.presence, signing_in)
     try:
         if user.has_only_inbox:
             await services.mailboxes.create_default_mailboxes(user.account)
