@@ -93,6 +93,8 @@ class CertificateOrderer:
         self._can_begin = can_begin
         self._own_names: set[str] = set()
         """The hosts that have had a certificate of this authority since the start."""
+        self._tried_names: set[str] = set()
+        """The hosts for which this authority has been asked since the start."""
 
     async def order_due_certificates(self, attempt: schedule.HostAttempt = schedule.attempt_directly) -> bool:
         """Order and renew all due certificates, unless another node does; return whether any were handled."""
@@ -126,9 +128,16 @@ class CertificateOrderer:
         """Tell whether to order a certificate now: by its schedule, or because the authority was changed."""
         if row.directory == self._authority.directory:
             self._own_names.add(row.name)
-        # Two nodes with different authorities must not replace each other's certificates without end.
+        if row.order_directory == self._authority.directory:
+            self._tried_names.add(row.name)
+        # Two nodes with different authorities must not replace each other's certificates and pauses without end.
         is_outdated = row.directory not in ("", self._authority.directory) and row.name not in self._own_names
+        if self._has_foreign_order(row) and row.name not in self._tried_names:
+            row = attrs.evolve(row, retry_at=None)
         return schedule.is_due(attrs.evolve(row, renew_at=None) if is_outdated else row, now)
+
+    def _has_foreign_order(self, row: CertificateRow) -> bool:
+        return row.order_directory not in ("", self._authority.directory)
 
     async def _handle_host(self, turn: _OrderingTurn, name: str) -> None:
         listing = await self._certificates.list_certificates()
@@ -138,6 +147,11 @@ class CertificateOrderer:
         if not self._is_due(row, now):
             await self._certificates.save_certificate(turn.lease.turn, await self._ask_renewal_time(turn, row))
             return
+        if self._has_foreign_order(row):
+            row = attrs.evolve(row, order_url=None, failures=0, retry_at=None, barred=False)
+        row = attrs.evolve(row, order_directory=self._authority.directory)
+        await self._certificates.save_certificate(turn.lease.turn, row)
+        self._tried_names.add(name)
         try:
             row = await self._order_certificate(turn, row)
         except (AuthorityRefused, AuthorityUnavailable, ProofFailed) as error:

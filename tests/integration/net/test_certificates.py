@@ -112,6 +112,33 @@ class CertificatesTests(unittest.TestCase):
         self.assertEqual((staging.given, self.authority.given), ([NAME], [NAME]))
         self.assertEqual((await self.row()).directory, self.authority.directory)
 
+    async def test_rate_limit_of_the_former_authority_does_not_delay_the_new_one(self) -> None:
+        limited = problem("rateLimited", "too many certificates", 429, Retry_After="600000")
+        self.authority.fault = lambda path: limited if path == "/newOrder" else None
+        await self.node().order_due_certificates()
+        with AcmeServer() as self.authority:
+            await self.node().order_due_certificates()
+        self.assertEqual(self.authority.given, [NAME])
+
+    async def test_unfinished_order_is_not_continued_after_a_change_of_the_authority(self) -> None:
+        former = self.authority
+        former.fault = lambda path: problem("serverInternal", "down", 503) if path.startswith("/order/") else None
+        await self.node().order_due_certificates()
+        self.assertIsNotNone((await self.row()).order_url)
+        former.asked.clear()
+        self.clock.passed += HOUR
+        with AcmeServer() as self.authority:
+            await self.node().order_due_certificates()
+        self.assertEqual((former.asked, self.authority.given), ([], [NAME]))
+
+    async def test_nodes_with_different_authorities_still_pause_after_refusals(self) -> None:
+        self.authority.fault = lambda path: problem("unauthorized", "no", 403)
+        first = self.node()
+        with AcmeServer() as self.authority:
+            self.authority.fault = lambda path: problem("unauthorized", "no", 403)
+            attempts = [await node.order_due_certificates() for node in (first, self.node("two")) * 2]
+        self.assertEqual(attempts, [True, True, False, False])
+
     async def test_concurrent_nodes_order_only_one_certificate(self) -> None:
         await aio.gather([aio.start(self.node(name).order_due_certificates()) for name in ("one", "two", "three")])
         self.assertEqual(self.authority.given, [NAME])
@@ -248,7 +275,7 @@ class CertificatesTests(unittest.TestCase):
         await self.node().order_due_certificates()
         row = await self.row()
         self.assertIn("Connection refused", row.trouble)
-        self.assertEqual(row.failures, 2)
+        self.assertEqual(row.failures, 1, "failures at another authority do not count")
 
     async def test_no_certificate_is_ordered_while_object_store_is_down(self) -> None:
         self.objects.is_unavailable = True

@@ -36,6 +36,8 @@ class CertificateRow:
     """The object with the key for the certificate that is being ordered."""
     order_url: str | None = None
     """The URL of the order at the authority."""
+    order_directory: str = ""
+    """The authority to which the order and the failures belong; empty: unknown."""
     failures: int = 0
     """The number of successive failed attempts."""
     retry_at: datetime | None = None

@@ -25,6 +25,7 @@ _TYPES: Final = {
     "ask_at": "timestamptz",
     "order_key": "text",
     "order_url": "text",
+    "order_directory": "text",
     "failures": "integer",
     "retry_at": "timestamptz",
     "barred": "boolean",
