@@ -18,7 +18,7 @@ import attrs
 
 from sora import aio
 from sora.aio import Reactor
-from sora.core.errors import Corrupt, ObjectStoreUnavailable, StorageFull
+from sora.core.errors import Corrupt, ObjectsRemain, ObjectStoreUnavailable, StorageFull
 from sora.recovery.journal.names import ALIVE_KEY, SIGNS_PREFIX
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.postgres.connection.settings import DatabaseSettings
@@ -32,6 +32,8 @@ _BUSY_PERIODS: Final = 3
 _PERIODS_IN_IDLE_SIGN: Final = 5
 _SIGNS_BETWEEN_DELETIONS: Final = 32
 _KEPT_SIGNS: Final = 3
+_LOCKED_SIGNS: Final = (35_000, 150_000, 1_600_000)
+"""More than the signs of a busy week, month and year."""
 _PERIOD_MAX: Final = 120.0
 _DELAY_MAX: Final = 15.0
 """Seconds by which a sign may be late, unless that is more than half of its period."""
@@ -107,12 +109,20 @@ class WriterSigns:
         number = await self._journal.record_sign(self._location, newest.number, step=1)
         await start_for(CHECK_REQUESTER, self._objects.put, SignOfLife(number, period).key, b"")
         if number % _SIGNS_BETWEEN_DELETIONS == 0:
-            # A locked bucket keeps them.
             with suppress(ObjectStoreUnavailable):
-                page = await self._objects.list_keys(prefix=SIGNS_PREFIX)
-                await self._objects.delete([key for key, _, _ in page[_KEPT_SIGNS:]])
+                await self._delete_old_signs(number)
                 if await self._objects.read_size(ALIVE_KEY) is not None:
                     await self._objects.delete([ALIVE_KEY])
+
+    async def _delete_old_signs(self, newest_number: int) -> None:
+        """Delete all but the newest signs. If the bucket locks them for some time, try ever older ones."""
+        for kept in (_KEPT_SIGNS, *_LOCKED_SIGNS):
+            if kept < newest_number:
+                with suppress(ObjectsRemain):
+                    after = SignOfLife(newest_number - kept).key.rpartition("_")[0]
+                    page = await self._objects.list_keys(prefix=SIGNS_PREFIX, after=after)
+                    await self._objects.delete([key for key, _, _ in page])
+                    return
 
     async def has_foreign_sign(self) -> bool:
         """Return whether another database has given the newest sign."""
