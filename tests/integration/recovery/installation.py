@@ -1,5 +1,6 @@
 """An installation without a running server: a database, a directory of objects, and the commands that recover them."""
 
+import json
 import shutil
 import tempfile
 from collections.abc import Awaitable, Callable
@@ -43,6 +44,8 @@ from sora.recovery.restore.whole_database import DatabaseRestore
 from sora.recovery.states import DatabaseState, find_state
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.model import Actor, MailboxRow, NewMailbox
+from sora.storage.interfaces.outbox import DsnOptions
+from sora.storage.interfaces.submissions import NewSubmission
 from sora.storage.postgres.sql_store import StoragePolicy
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import message, new_message
@@ -193,6 +196,26 @@ class InstallationCase(unittest.TestCase):
         self.addCleanup(lambda: Deferred.fromCoroutine(store.stop()))
         await store.start()
         return store
+
+    async def send_later(self, name: str, account: AccountId) -> int:
+        """Schedule the newest message for a recipient, and return the id of the submission."""
+        [(email, thread, body)] = self.sql("SELECT email_id, thread_id, body_id FROM messages ORDER BY 1 DESC LIMIT 1")
+        submission = NewSubmission(
+            account=account,
+            identity="i",
+            email=email,
+            thread=thread,
+            envelope=json.dumps({"rcptTo": [{"email": f"{name}@example.net"}]}),
+            sender=ANN,
+            recipients=[(f"{name}@example.net", DsnOptions())],
+            head=b"To: x\r\n",
+            skip=3,
+            body=body,
+            delay=3_600,
+            actor=NOBODY,
+        )
+        await self.store.submissions.submit(submission, hourly_max=100)
+        return self.sql("SELECT max(id) FROM submissions")[0][0]
 
     async def use_database(self, name: str) -> None:
         self.name, self.store = name, await self.open_store(name)

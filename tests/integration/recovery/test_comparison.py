@@ -198,6 +198,18 @@ class StoreComparisonTests(ComparisonCase):
         await self.assert_state(DatabaseState.LACKS_MAIL)
         self.assert_signed_out()
 
+    async def test_copy_that_lacks_only_a_sign_out_is_behind(self) -> None:
+        await self.write_journal()
+        self.sign_in()
+        self.assertFalse(await self.store.journal.has_notes())
+        copy = await self.copy_database()
+        await self.store.sessions.end(self.ann, "phone")
+        await self.write_journal()
+        await self.use_database(copy)
+        self.store.journal.site = "this host"
+        await self.check_row(comparison.STORE_IS_AHEAD, WRITER)
+        self.assert_signed_out()
+
     async def test_old_copy_that_an_import_keeps_ends_sign_ins(self) -> None:
         self.sign_in()
         await self.set_database_back()
@@ -262,13 +274,63 @@ class PlaceComparisonTests(ComparisonCase):
             self.assertIn(expected.advice, str(error))
         await self.assert_state(state)
 
-    async def test_snapshot_that_starts_without_the_place_uses_no_uid_again_and_a_restore_joins_both(self) -> None:
-        await self.roll_host_back()
+    async def start_without_place(self) -> None:
+        await self.assert_state(WRITER)
         outage = self.patch(self.repository, "open", lambda: fail(ObjectStoreUnavailable()))
         await self.make_check().check_at_start()
-        await self.assert_state(WRITER)
-        self.assertGreater(await self.deliver("contract"), self.lost_uid)
         outage.restore()
+        await self.assert_state(WRITER)
+
+    async def test_two_starts_from_one_snapshot_without_the_place_use_other_numbers(self) -> None:
+        numbers = []
+        for minutes, copy in [(600, await self.copy_database()), (610, await self.copy_database())]:
+            await self.use_database(copy)
+            self.sql("UPDATE journal_watch SET visited_at = now() - make_interval(mins => %s)", (minutes,))
+            await self.start_without_place()
+            announced = (await self.find_mailbox("INBOX")).uid_next
+            self.assertEqual(await self.deliver("new"), announced)
+            numbers += self.sql("SELECT max(uid), max(modseq), max(email_id) FROM messages")
+        for first, second in zip(*numbers, strict=True):
+            self.assertGreater(second, first + 500)
+
+    async def claim_recipients(self) -> list[str]:
+        self.sql("UPDATE outbox SET next_at = now()")
+        return [message.recipient.partition("@")[0] for message in await self.store.outbox.claim(10, 600.0)]
+
+    async def test_earlier_sessions_and_submissions_wait_for_the_place(self) -> None:
+        self.sign_in()
+        for name in ("earlier", "urgent"):
+            await self.send_later(name, self.ann)
+        await self.restart()
+        await self.start_without_place()
+        await self.send_later("new", self.ann)
+        self.sql("INSERT INTO sessions SELECT 'new', account_id, id, '', '', now(), 'infinity' FROM secrets")
+        # A further worker starts.
+        await self.start_without_place()
+        self.assertEqual(await self.claim_recipients(), ["new"])
+        self.assertIsNone(await self.store.sessions.find(self.ann, "phone"))
+        self.assertIsNotNone(await self.store.sessions.find(self.ann, "new"))
+        _, urgent, _ = await self.store.outbox.list_messages()
+        self.assertIn("relay retry", urgent.error)
+        await self.store.outbox.retry([urgent.id])
+        self.assertEqual(await self.claim_recipients(), ["urgent"])
+        await self.follow()
+        self.assertEqual(await self.claim_recipients(), ["earlier"])
+        self.assertIsNotNone(await self.store.sessions.find(self.ann, "phone"))
+
+    async def test_place_that_is_left_before_it_answers_revives_nothing(self) -> None:
+        self.sign_in()
+        await self.send_later("earlier", self.ann)
+        await self.restart()
+        await self.start_without_place()
+        await leave_former_place(self.store, "another")
+        self.assert_signed_out()
+        self.assertEqual(await self.claim_recipients(), [])
+
+    async def test_snapshot_that_starts_without_the_place_uses_no_uid_again_and_a_restore_joins_both(self) -> None:
+        await self.roll_host_back()
+        await self.start_without_place()
+        self.assertGreater(await self.deliver("contract"), self.lost_uid)
         with self.assertRaisesRegex(Temporary, "rolled back to a snapshot"):
             await self.follow()
         await self.assert_state(WAITING)

@@ -1,6 +1,5 @@
 """Going back: its dry run, its warnings, the outgoing queue, teams, an upgrade, and the rows of one account."""
 
-import json
 from datetime import UTC, datetime
 from typing import Any
 from unittest import mock
@@ -17,11 +16,10 @@ from sora.recovery.restore.saved_states import load_state
 from sora.recovery.restore.state_choice import StateChoice, choose_backup
 from sora.recovery.restore.take_over import TakeOver
 from sora.recovery.states import DatabaseState
-from sora.storage.interfaces.outbox import DsnOptions, NewOutgoing, OutgoingReason
-from sora.storage.interfaces.submissions import NewSubmission
+from sora.storage.interfaces.outbox import NewOutgoing, OutgoingReason
 from sora.storage.postgres.schema.migrate import SchemaDelta, find_newest_version
 from tests.integration.database import server
-from tests.integration.recovery.installation import ANN, BOB, NOBODY, InstallationCase, run_in_host
+from tests.integration.recovery.installation import ANN, BOB, InstallationCase, run_in_host
 from tests.long import long_test
 
 TEAM = "team@example.org"
@@ -31,26 +29,6 @@ QUEUE = "SELECT split_part(recipient, '@', 1), failed_at IS NULL FROM outbox ORD
 @long_test
 class GoingBackTests(InstallationCase):
     settings = ""
-
-    async def send_later(self, name: str, account: AccountId) -> int:
-        """Schedule the newest message for a recipient, and return the id of the submission."""
-        [(email, thread, body)] = self.sql("SELECT email_id, thread_id, body_id FROM messages ORDER BY 1 DESC LIMIT 1")
-        submission = NewSubmission(
-            account=account,
-            identity="i",
-            email=email,
-            thread=thread,
-            envelope=json.dumps({"rcptTo": [{"email": f"{name}@example.net"}]}),
-            sender=ANN,
-            recipients=[(f"{name}@example.net", DsnOptions())],
-            head=b"To: x\r\n",
-            skip=3,
-            body=body,
-            delay=3_600,
-            actor=NOBODY,
-        )
-        await self.store.submissions.submit(submission, hourly_max=100)
-        return self.sql("SELECT max(id) FROM submissions")[0][0]
 
     async def queue_redirect(self, name: str) -> None:
         recipient = f"{name}@example.net"

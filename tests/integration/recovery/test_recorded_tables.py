@@ -28,7 +28,8 @@ class RecordedTableTests(DatabaseTests):
     def test_each_table_has_triggers_for_all_changes_or_is_left_out(self) -> None:
         tables = {name for name, _ in self.sql(journal_tables.DESCRIBE_TABLES)}
         self.assertEqual(tables - LEFT_OUT, RECORDED)
-        self.assertEqual(dict(self.sql(TRIGGER_EVENTS)), dict.fromkeys(RECORDED, 60))
+        sign_outs = {"sessions": 8, "push_subscriptions": 8}
+        self.assertEqual(dict(self.sql(TRIGGER_EVENTS)), dict.fromkeys(RECORDED, 60) | sign_outs)
 
     def test_each_recorded_table_has_a_key(self) -> None:
         tables = journal_tables.read_recorded_tables(self.sql(journal_tables.DESCRIBE_TABLES))

@@ -34,6 +34,7 @@ from sora.recovery.backup.ownership import claim_place, give_up_later_changes, i
 from sora.recovery.backup.repository import Backup, BackupListing, BackupRepository, ListingCursor, read_chunk
 from sora.recovery.database import read_facts, read_history
 from sora.recovery.errors import BackupFailed
+from sora.recovery.journal.claims import read_claim
 from sora.recovery.journal.comparison import SAME, compare_with_place
 from sora.recovery.journal.signs import WriterSigns, is_writer_alive
 from sora.storage.held_lease import hold_lease
@@ -151,8 +152,10 @@ class BackupRun:
         stored = self._source.objects
         copies = self._repository.objects
         is_held = (await store.journal.read_record()).place_hold is not None
+        # An empty place cannot show what the lost one had.
+        is_lost = await store.journal.find_awaited_place() is not None and await read_claim(copies) is None
         signs = WriterSigns(store.journal, copies, "place")
-        if not is_held and await compare_with_place(stored, copies, signs=signs) == SAME:
+        if not (is_held or is_lost) and await compare_with_place(stored, copies, signs=signs) == SAME:
             return []
         if await is_writer_alive(copies, self._reactor):
             raise BackupFailed("another server still copies its mail to this place: stop it, or choose another place")

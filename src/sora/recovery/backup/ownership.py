@@ -43,7 +43,7 @@ async def give_up_later_changes(store: PostgresStore) -> Sequence[str]:
 
 async def leave_former_place(store: PostgresStore, place: str | None) -> None:
     """End the waiting because of a place, if the configuration now names another `place`, or none."""
-    if (await store.journal.read_record()).place_hold is None or await store.journal.is_place_checked(place or ""):
+    if await store.journal.find_awaited_place() in (None, place):
         return
     for warning in await give_up_later_changes(store):
         log.warn("{what}", event="outgoing-held", what=warning)

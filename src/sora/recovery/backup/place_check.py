@@ -72,7 +72,7 @@ class PlaceCheck:
         return WriterSigns(self._journal, self._copies, "place")
 
     async def check_at_start(self) -> None:
-        """Compare before the first client is served. Without a quick result, skip the UIDs that may have been used."""
+        """Compare before the first client is served. Without a quick result, allow for being a snapshot."""
         name = self._place.name
         record = await self._journal.read_record()
         target = await self._store.backups.read_target(name)
@@ -87,7 +87,7 @@ class PlaceCheck:
         if result is not None and result != PLACE_IS_IN_USE:
             await self._record_result(result)
         elif target.has_backup:
-            await self._journal.skip_unknown_epochs()
+            await self._journal.start_without_place(name)
 
     async def _open_and_compare(self, target: FollowingTarget) -> HistoryComparison | None:
         """Return the result; None if the place belongs to another database, which says nothing about this one."""

@@ -42,10 +42,14 @@ _KEEP_FOR_HOLD: Final = SqlStatement("SELECT keep_for_hold(%(account)s, %(body)s
 _REMEMBER: Final = SqlStatement("SELECT remember(%(accounts)s, %(keys)s, %(seconds)s, %(agains)s)")
 _GIVE_UP: Final = SqlStatement("SELECT give_up_mail(%(id)s, %(error)s)")
 
-_COLUMNS: Final = """
+_DOUBTED: Final = "(SELECT unnest(doubted_mail) FROM journal_watch)"
+"""The messages that may have been cancelled, if the host is a snapshot."""
+_DOUBT: Final = "it waits until backup.place shows that this host is no snapshot: `sora-admin relay retry` sends it"
+_COLUMNS: Final = f"""
        o.id, o.account_id, o.reason, o.sender, o.recipient, o.head, o.wishes,
        CASE WHEN o.failed_at IS NOT NULL THEN 'failed' WHEN o.leased_until > now() THEN 'processing' ELSE 'pending' END,
-       o.attempts, o.created_at, o.next_at, o.expires_at, o.error, o.tried_at, o.skip, o.member_copy,
+       o.attempts, o.created_at, o.next_at, o.expires_at,
+       CASE WHEN o.id IN {_DOUBTED} THEN '{_DOUBT}' ELSE o.error END, o.tried_at, o.skip, o.member_copy,
        b.id, b.hash, b.size, b.object_key, b.stored
 """
 # The same value as `storage.interfaces.outbox.get_destination`.
@@ -77,6 +81,7 @@ WITH due AS (
     SELECT id FROM outbox
      WHERE failed_at IS NULL AND next_at <= now() AND (leased_until IS NULL OR leased_until <= now())
        AND NOT (submission_id IS NOT NULL AND attempts = 0 AND {IS_SKIPPED.format(moment="next_at")})
+       AND id NOT IN {_DOUBTED}
        AND (reason IN ('spam', 'ham') OR member_copy IS NOT NULL OR NOT %(lessons_only)s) AND {_IS_FREE}
        AND {_DESTINATION.format(recipient="recipient")} <> ALL (%(busy)s::text[])
        AND (member_copy IS NOT NULL OR {_DESTINATION.format(recipient="recipient")} <> ALL (
@@ -193,7 +198,10 @@ WITH again AS (
            leased_until = NULL, tried_at = NULL
      WHERE (id = ANY (%(ids)s::bigint[]) OR (%(ids)s::bigint[] IS NULL AND failed_at IS NOT NULL AND {_IS_FREE}))
        AND coalesce(leased_until <= now(), true)
-    RETURNING {_DESTINATION.format(recipient="recipient")} AS name
+    RETURNING id, {_DESTINATION.format(recipient="recipient")} AS name
+), trusted AS (
+    UPDATE journal_watch SET doubted_mail = ARRAY(SELECT unnest(doubted_mail) EXCEPT SELECT id FROM again)
+     WHERE doubted_mail IS NOT NULL
 ), resumed AS (
     DELETE FROM destinations WHERE name IN (SELECT name FROM again)
 )

@@ -121,14 +121,24 @@ UPDATE journal_watch SET rival_position = coalesce((SELECT position FROM journal
 _IS_PLACE_CHECKED: Final = SqlStatement(f"""
 SELECT place = %(place)s AND (place_checked_by = {_COPY_NAME} OR place_hold IS NOT NULL) FROM {_ROWS}
 """)
+_BEGIN_DOUBT: Final = f"""
+UPDATE journal_watch
+   SET place = %(place)s, place_checked_by = NULL, doubted_until = (SELECT max(created_at) FROM sessions),
+       doubted_mail = ARRAY(SELECT id FROM outbox WHERE submission_id IS NOT NULL AND failed_at IS NULL)
+ WHERE skipped_by IS DISTINCT FROM {_COPY_NAME} AND place_checked_by IS DISTINCT FROM {_COPY_NAME}
+"""
+_END_DOUBT: Final = "doubted_until = NULL, doubted_mail = NULL"
+_AWAITS_PLACE: Final = "place_hold IS NOT NULL OR doubted_mail IS NOT NULL"
 _RECORD_PLACE_CHECK: Final = f"""
 UPDATE journal_watch SET place = %(place)s, place_checked_by = {_COPY_NAME}, place_hold = %(hold)s,
-       skipped_by = CASE WHEN %(hold)s IS NOT NULL THEN skipped_by END
+       skipped_by = CASE WHEN %(hold)s IS NOT NULL THEN skipped_by END, {_END_DOUBT}
 RETURNING CASE WHEN %(hold)s IS NOT NULL THEN {_ANNOUNCE} END
 """
-_FORGET_PLACE_CHECK: Final = "UPDATE journal_watch SET place = NULL, place_hold = NULL WHERE place_hold IS NOT NULL"
-# The lost history may have begun epochs itself, and so may an earlier start from the same snapshot. So one more is
-# skipped whenever the time since the last round of a node doubles.
+_FORGET_PLACE_CHECK: Final = (
+    f"UPDATE journal_watch SET place = NULL, place_hold = NULL, {_END_DOUBT} WHERE {_AWAITS_PLACE}"
+)
+# The lost history may have begun epochs itself, so one more is skipped whenever the time since the last round of a node
+# doubles. Only that time tells two starts from one snapshot apart: one UID is skipped for each second, up to a year.
 _SKIP_UNKNOWN_EPOCHS: Final = f"""
 DO $$
 DECLARE
@@ -136,6 +146,8 @@ DECLARE
 BEGIN
     UPDATE journal_watch SET skipped_by = {_COPY_NAME} WHERE skipped_by IS DISTINCT FROM {_COPY_NAME}
     RETURNING greatest(abs(extract(epoch FROM now() - visited_at)), 4) INTO pause;
+    UPDATE database_epoch SET pauses = pauses || jsonb_build_object(number + 1, ceil(least(pause, 365 * 86400)))
+     WHERE pause IS NOT NULL;
     FOR turn IN 1 .. coalesce(log(2, pause), 0) LOOP
         DELETE FROM unbroken;
         PERFORM begin_epoch_if_needed();
@@ -392,6 +404,15 @@ class PostgresJournal(SqlStore):
     async def record_place_check(self, place: str, hold: str | None) -> None:
         """Record the result of the comparison with a place."""
         await self._change(f"{_WITHOUT_WAITING}; {_ADD_WATCH}; {_RECORD_PLACE_CHECK}", place=place, hold=hold)
+
+    async def start_without_place(self, place: str) -> None:
+        """Skip numbers, and suspend the present sessions and submissions until `record_place_check`."""
+        await self._change(f"{_BEGIN_DOUBT}; {_SKIP_UNKNOWN_EPOCHS}", place=place)
+
+    async def find_awaited_place(self) -> str | None:
+        """Return the place because of which the database waits, or has suspended sessions and submissions."""
+        place: str | None = await self._read_value(f"SELECT (SELECT place FROM journal_watch WHERE {_AWAITS_PLACE})")
+        return place
 
     async def forget_place_check(self) -> None:
         """End the waiting because of a place."""

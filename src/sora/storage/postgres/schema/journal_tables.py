@@ -15,6 +15,7 @@ import attrs
 from sora.storage.postgres.connection.statement import quote_identifier
 from sora.storage.postgres.schema.moved_tables import BODY_TABLES, DERIVED_TABLES, LOCAL_TABLES, MOVED_TABLES
 
+_SIGN_IN_TABLES: Final = ("sessions", "push_subscriptions")
 LEFT_OUT: Final = frozenset(
     (
         # The server makes these again.
@@ -25,7 +26,7 @@ LEFT_OUT: Final = frozenset(
         *("leases", "describing", "destinations", "stuck_items", "challenges", "unbroken", "queued_notices"),
         *("backup_progress", "clock_watch"),
         # Every restore ends all sign-ins.
-        *("sessions", "push_subscriptions"),
+        *_SIGN_IN_TABLES,
         # These belong to the journal itself.
         *("journal_notes", "journal_position", "journal_watch"),
     )
@@ -217,11 +218,20 @@ def _describe_triggers(table: RecordedTable) -> Iterator[tuple[str, str, str, st
         yield event, event, f"REFERENCING {transitions}", table.insert_note(sources, noted_at)
 
 
+def _make_sign_out_triggers() -> Iterator[str]:
+    """Yield the SQL by which a sign-out starts a segment without rows, so that a copy that lacks it is behind."""
+    name = "journal_sign_out"
+    yield _CREATE_FUNCTION.format(name=name, statement="INSERT INTO journal_notes (relation) VALUES ('sign-out')")
+    for table in _SIGN_IN_TABLES:
+        how = "FOR EACH ROW WHEN (old.expires_at > now())"
+        yield _CREATE_TRIGGER.format(table=table, name=name, event="DELETE", how=how, function=name)
+
+
 def make_triggers_sql(tables: Iterable[RecordedTable]) -> str:
     """Return the SQL that creates the missing triggers of the journal, and renews their functions."""
     truncate = "journal_truncate"
     everything = f"INSERT INTO journal_notes (relation) VALUES ('{EVERYTHING}')"
-    statements = [_CREATE_FUNCTION.format(name=truncate, statement=everything)]
+    statements = [_CREATE_FUNCTION.format(name=truncate, statement=everything), *_make_sign_out_triggers()]
     for table in tables:
         create_trigger = partial(_CREATE_TRIGGER.format, table=table.name)
         statements.append(create_trigger(name=truncate, event="TRUNCATE", how="", function=truncate))

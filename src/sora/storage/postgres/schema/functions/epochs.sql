@@ -8,25 +8,37 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION current_epoch IS 'Return the number of the present epoch.';
 
-CREATE OR REPLACE FUNCTION skip_modseqs(modseq bigint, missed integer) RETURNS bigint LANGUAGE sql IMMUTABLE AS
-$$ SELECT modseq + 1000000::bigint * missed $$;
+CREATE OR REPLACE FUNCTION count_skipped_uids(missed integer) RETURNS bigint LANGUAGE plpgsql STABLE STRICT AS $$
+BEGIN
+    -- A restore also calls this in schemas that lack the column `pauses`.
+    RETURN 100000::bigint * missed + (
+        SELECT coalesce(sum(pause.value::bigint), 0)
+          FROM database_epoch AS e, jsonb_each_text(to_jsonb(e) -> 'pauses') AS pause
+         WHERE pause.key::integer > e.number - missed);
+END $$;
+COMMENT ON FUNCTION count_skipped_uids IS
+    'Return how many UIDs the latest epochs have skipped. It is strict, so that `nullif(missed, 0)` saves the call.';
+
+CREATE OR REPLACE FUNCTION skip_modseqs(modseq bigint, missed integer) RETURNS bigint LANGUAGE sql STABLE AS
+$$ SELECT modseq + 10 * coalesce(count_skipped_uids(nullif(missed, 0)), 0) $$;
 COMMENT ON FUNCTION skip_modseqs IS
     'Return a modseq or an id after the skips of some epochs. Each skips more than a standby can lag behind.';
 
-CREATE OR REPLACE FUNCTION skip_uids(uid bigint, missed integer) RETURNS bigint LANGUAGE sql IMMUTABLE AS
-$$ SELECT greatest(uid, least(uid + 100000::bigint * missed, 4294867296)) $$;
+CREATE OR REPLACE FUNCTION skip_uids(uid bigint, missed integer) RETURNS bigint LANGUAGE sql STABLE AS
+$$ SELECT greatest(uid, least(uid + coalesce(count_skipped_uids(nullif(missed, 0)), 0), 4294867296)) $$;
 COMMENT ON FUNCTION skip_uids IS
     'Return a UID or a UIDVALIDITY after the skips of some epochs. They have 32 bits; the last 100,000 are not skipped.';
 
 CREATE OR REPLACE FUNCTION compute_lost_modseqs(
     lost_from bigint, lost_to bigint, kept int8multirange, highest bigint, missed integer
-) RETURNS int8multirange LANGUAGE plpgsql IMMUTABLE AS $$
+) RETURNS int8multirange LANGUAGE plpgsql STABLE AS $$
 DECLARE
     lost int8multirange := int8multirange(int8range(lost_from, lost_to, '()')) - kept;
+    present constant bigint := skip_modseqs(highest, missed);
 BEGIN
     IF missed > 0 THEN
         -- Clients may know the HIGHESTMODSEQ of each epoch, and each stands for the present state.
-        lost := lost + (SELECT range_agg(int8range(skip_modseqs(highest, n - 1), skip_modseqs(highest, n), '()'))
+        lost := lost + (SELECT range_agg(int8range(present - skip_modseqs(0, n), present - skip_modseqs(0, n - 1), '()'))
                           FROM generate_series(1, missed) AS n);
     END IF;
     RETURN lost;
