@@ -148,7 +148,7 @@ class ReplacedDatabaseTests(InstallationCase):
             self.assert_mail("ann inbox later", "ann inbox old", "ann work filed", "bob inbox welcome")
             self.assertEqual([row.address for row in await self.store.accounts.list_accounts()], [ANN, BOB])
             self.assertEqual((result.later_messages, result.losses), (3, []))
-            undone = [] if earlier_count else [f"{ANN} has deleted or moved messages back under their former UIDs"]
+            undone = [] if earlier_count else [f"deleted or moved messages of {ANN} return with their former UIDs"]
             self.assertEqual([warning.partition(":")[0] for warning in result.warnings], undone)
             self.assertEqual((result.has_merged, result.surprises), (True, []))
             self.assertEqual(await self.read_password(BOB), HASH)

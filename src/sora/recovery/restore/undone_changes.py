@@ -58,14 +58,14 @@ SELECT json_object_agg(attname, (SELECT min(confrelid::regclass::text) FROM pg_c
   FROM pg_attribute WHERE attrelid = to_regclass('{table}') AND attnum > 0 AND NOT attisdropped
 """
 _UIDS: Final = """
-SELECT id, uid_validity, account_id,
+SELECT id, uid_validity, uid_next, account_id,
        (SELECT coalesce(range_agg(int8range(uid, uid + 1)), '{}') FROM messages WHERE mailbox_id = b.id) AS uids
   FROM mailboxes AS b WHERE account_id > 0
 """
 _ACCOUNTS_WITH_REVIVED_UIDS: Final = f"""
 SELECT array(SELECT DISTINCT {_ACCOUNT_NAME.format("restored.account_id")}
                FROM ({_UIDS}) AS restored JOIN replaced_uids AS replaced USING (id, uid_validity)
-              WHERE NOT restored.uids <@ replaced.uids ORDER BY 1)
+              WHERE NOT restored.uids * multirange(int8range(0, replaced.uid_next)) <@ replaced.uids ORDER BY 1)
 """
 _Row = dict[str, Any]
 
@@ -97,7 +97,7 @@ class UndoneChanges:
         (addresses,) = self._read_row(_ACCOUNTS_WITH_REVIVED_UIDS) or ([],)
         for address in addresses:
             yield (
-                f"{address} has deleted or moved messages back under their former UIDs: a program that only fetches"
+                f"deleted or moved messages of {address} return with their former UIDs: a program that only fetches"
                 " new UIDs, such as mbsync, needs a new local copy to show them"
             )
 
