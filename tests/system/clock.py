@@ -42,4 +42,4 @@ def set_clock_offset(path: str, seconds: int) -> None:
 def advance_clock(seconds: int) -> None:
     """Move the time of day of all processes forward."""
     path = os.environ[VARIABLE]
-    set_clock_offset(path, int.from_bytes(Path(path).read_bytes(), sys.byteorder) + seconds)
+    set_clock_offset(path, int.from_bytes(Path(path).read_bytes(), sys.byteorder, signed=True) + seconds)

@@ -18,6 +18,8 @@ import psycopg2
 from twisted.internet.defer import Deferred
 
 from sora.admin.client.server_caller import connect_to_server
+from sora.app.control.client import send_control_request
+from sora.core.process_requests import CONNECTIONS_COUNT
 from sora.embedded.postgres import find_running_server
 from sora.observe import metrics
 from sora.servers.admin_api.accounts import get_account
@@ -469,6 +471,8 @@ class RestartTests(WorkerTests):
         self.configure("[limits]\nmax_connections = 2\n", more)
         process.send_signal(signal.SIGHUP)
         self.wait_for_log("taken over: limits.max_connections; only with a restart of the server: servers.more")
+        # The parent logs before the workers have the settings. A request follows them through the same channel.
+        send_control_request(self.state, CONNECTIONS_COUNT, {})
         for _ in range(10):
             # Enough for either worker to have had some.
             with socket.create_connection((HOST, self.imap), timeout=LIMIT) as client:
