@@ -157,8 +157,14 @@ class Installation:
             blockingCallFromThread(reactor, entrance.stop)
             shutil.rmtree(self.folder / SPARE, ignore_errors=True)
 
+    def forget_recorded_time(self, name: str) -> None:
+        """Delete a database's record of the clock. No connection stays open, because a restore may follow."""
+        with contextlib.closing(self.postgres.connect(name)) as connection, connection.cursor() as cursor:
+            # A step may have emptied the database, and an earlier release has no such table.
+            cursor.execute("DO $$ BEGIN DELETE FROM clock_watch; EXCEPTION WHEN undefined_table THEN NULL; END $$")
+
     def query(self, name: str, sql: str) -> list[tuple[Any, ...]]:
-        """Run a statement: only to wait for background jobs, to look for leftovers, and to pass time."""
+        """Read from a database. The test does so only to wait for background jobs, and to look for leftovers."""
         if name not in self._connections:
             self._connections[name] = self.postgres.connect(name)
         with self._connections[name].cursor() as cursor:

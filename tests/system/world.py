@@ -106,9 +106,7 @@ class World:
         """Move the clock as if the nodes had run that long. Without their record of the time, they see no jump."""
         advance_clock(seconds)
         for cell in self.settings.cells:
-            # The step may have emptied the database, and an earlier release has no such table.
-            if self.installation.query(cell, "SELECT to_regclass('clock_watch')") != [(None,)]:
-                self.installation.query(cell, "DELETE FROM clock_watch RETURNING 1")
+            self.installation.forget_recorded_time(cell)
 
     def wait_for_removal(self, cell: str) -> None:
         """Wait until the clean-up has removed the accounts that are gone for good, and other cells know it."""
