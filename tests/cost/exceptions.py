@@ -64,6 +64,8 @@ UNSEARCHED_MODULES: Final = {
     "sora.observe.": "writes the log",
     "sora.storage.postgres.": "passes octets to the database",
     "sora.servers.proxy.backend_connection": "moves octets between sockets",
+    "sora.storage.compressing": "passes octets to threads, which compress them with a library",
+    "sora.storage.transfers.": "keeps octets in memory or in a file without parsing them",
     "sora.storage.patient": "passes octets on without parsing them",
     "sora.storage.packing": "stores octets without parsing them; the parser of packs is searched",
     "sora.storage.summaries": "its input is what sora has written into its own database",

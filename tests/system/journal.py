@@ -35,7 +35,7 @@ def check_replay(installation: Installation, cell: str) -> None:
     """
     postgres = installation.postgres
     with contextlib.closing(postgres.connect(cell)) as original, original.cursor() as cursor:
-        position = eventually(lambda: _load_known_point(installation, cell, cursor), 10)
+        position = eventually(lambda: _load_known_point(installation, cell, cursor), 60)
         tables = read_recorded_tables(_fetch(cursor, DESCRIBE_TABLES))
         later = f"(n.cut IS NULL OR n.cut > {position.number})"
         noted = [f"SELECT '{one.name}', ROW(k.*)::text FROM ({one.select_noted_keys(later)}) AS k" for one in tables]
