@@ -154,7 +154,7 @@ def _measure_disk(server: Server) -> dict[str, float]:
     with server.open_database() as database:
         database.execute("CHECKPOINT")
     folders = {"disk, MB": server.state}
-    for name in ("objects", "objects/journal", "postgres/data/base", "postgres/data/pg_wal", "cache"):
+    for name in ("objects", "objects/objects/journal+", "postgres/data/base", "postgres/data/pg_wal", "cache"):
         folders[f"disk, MB: {name}"] = server.state / name
     return {row: measure_disk_usage(folder) / _MEGABYTE for row, folder in folders.items()}
 
