@@ -162,7 +162,7 @@ class GoingBackTests(InstallationCase):
         self.assertIn("would replace the database by backup", said)
         self.assertIn("removed from alias domains: example.net", said)
         self.assertIn(f"removed from sending rights: {TEAM}, {ANN}", said)
-        self.assertIn(f"{ANN} has deleted or moved messages back", said)
+        self.assertIn(f"deleted or moved messages of {ANN} return", said)
         self.assertNotIn("removed from accounts", said)
         self.assertEqual(await self.read_objects(), objects)
         self.assert_mail()
