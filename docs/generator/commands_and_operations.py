@@ -8,9 +8,9 @@ from docs.generator.markdown import make_table, read_first_paragraph
 
 from sora.admin.cli import main
 from sora.admin.manual import NAME, iterate_commands, make_page
-from sora.servers.admin_api.table import OPERATIONS as ADMIN_OPERATIONS
-from sora.servers.http.operation import Operation
-from sora.servers.http.routes import BASE as ADMIN_BASE
+from sora.administration.operations.table import OPERATIONS as ADMIN_OPERATIONS
+from sora.rest.operation import Operation
+from sora.rest.routes import BASE as ADMIN_BASE
 from sora.servers.user_api.calls import BASE as USER_BASE
 from sora.servers.user_api.table import OPERATIONS as USER_OPERATIONS
 
@@ -29,7 +29,7 @@ _HTTP_OPERATIONS_HEAD: Final = """\
 All operations of the [HTTP API](http.md) and the [user API](user-api.md). `GET /openapi.json` of each API describes
 their parameters, bodies and answers.
 
-`make docs` writes this page from `src/sora/servers/admin_api` and `src/sora/servers/user_api`.
+`make docs` writes this page from `src/sora/administration/operations` and `src/sora/servers/user_api`.
 """
 _COMMON_OPTIONS: Final = frozenset({"--config", "--state"})
 

@@ -4,7 +4,7 @@ from typing import Any, Final
 from unittest.mock import Mock
 
 from sora.administration.caller import AdministrationCaller
-from sora.servers.admin_api.accounts import Accounts, ListAccounts, list_accounts
+from sora.administration.operations.accounts import Accounts, ListAccounts, list_accounts
 from sora.storage.interfaces.api_keys import ApiKey, ApiKeyAccess
 from tests.integration.database import DatabaseTests
 from tests.long import long_test

@@ -18,10 +18,10 @@ from sora.mail.quota import QuotaUseCases
 from sora.mail.reading.part_reader import run_at_once
 from sora.mail.storing.uploaded_blobs import BlobKeeper
 from sora.protocols.jmap.requests import JmapRequest, MethodCall
+from sora.self_service.caller import SignedInCaller
 from sora.servers.jmap.calls.context import JmapContext, JmapServices
 from sora.servers.jmap.calls.runner import MethodRunner
 from sora.servers.jmap.table import CAPABILITIES, METHODS
-from sora.servers.use_cases.caller import SignedInCaller
 from sora.storage.interfaces.model import NewMailbox
 from tests.budget.counting import USER, CountedTests
 from tests.long import long_test

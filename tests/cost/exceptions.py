@@ -49,7 +49,7 @@ UNSEARCHED_MODULES: Final = {
     "sora.migration.mail_files.streams": "wraps files; the parsers of their contents are searched",
     "sora.auth.password_verifier": "passes passwords to threads; the hash determines the cost",
     "sora.servers.http.streams.UpgradedInput": "forwards octets; the package wsproto parses WebSocket frames",
-    "sora.servers.use_cases.downloads": "sends octets without parsing them",
+    "sora.servers.http.downloads": "sends octets without parsing them",
     "sora.servers.user_api.messages": "sends octets without parsing them; the parsers of messages are searched",
     "sora.mail.reading.part_reader": "runs functions in other threads",
     "sora.mail.reading.block_reader": "hashes and cuts octets without parsing them",

@@ -15,6 +15,29 @@ from sora.admin.commands.check import _CheckReport
 from sora.admin.commands.deliver import DeliveryResult
 from sora.admin.commands.describe import _DescribeReport
 from sora.admin.move.mover import MoveReport
+from sora.administration.operations.accounts import Account
+from sora.administration.operations.attachments import AttachmentBacklog
+from sora.administration.operations.cache import CacheMetric, CachePurged, CacheStats
+from sora.administration.operations.certificates import Certificate, WholeCertificate
+from sora.administration.operations.cluster import ClusterMember, ClusterStatus
+from sora.administration.operations.connections import Connection, ConnectionStats
+from sora.administration.operations.domain_links import DomainLinks
+from sora.administration.operations.forwards import CheckedForward, ReviewedForward
+from sora.administration.operations.groups import MemberGroup
+from sora.administration.operations.mailboxes import Entry, Mailbox
+from sora.administration.operations.masters import NewKey
+from sora.administration.operations.organisations import CountedOrganisation
+from sora.administration.operations.providers import ProviderLinks
+from sora.administration.operations.proxies import FoundHome, ServerBehind
+from sora.administration.operations.relay import WaitingMessage
+from sora.administration.operations.scripts import Script
+from sora.administration.operations.second_factors import AccountFactors
+from sora.administration.operations.sending_rights import PermittedSender
+from sora.administration.operations.storage_check import KeptBodies, ReportedFinding
+from sora.administration.operations.teams import TeamMailbox, TeamSummary
+from sora.administration.operations.throttle import SignInsRemembered
+from sora.administration.operations.trace import TracedMessage
+from sora.administration.operations.uploads import ResolvedUploads, UploaderStatus
 from sora.auth.throttle import ThrottledParty
 from sora.core.quota import QuotaUsage
 from sora.directory.sync import DirectorySyncReport
@@ -24,31 +47,8 @@ from sora.mail.mailbox.recovery import RestoredPart
 from sora.recovery.import_report import RebuildTotals
 from sora.recovery.restore.from_backup import BackupCheckResult
 from sora.recovery.restore.mail_restore import AccountRestoreResult
-from sora.servers.admin_api.accounts import Account
-from sora.servers.admin_api.attachments import AttachmentBacklog
-from sora.servers.admin_api.cache import CacheMetric, CachePurged, CacheStats
-from sora.servers.admin_api.certificates import Certificate, WholeCertificate
-from sora.servers.admin_api.cluster import ClusterMember, ClusterStatus
-from sora.servers.admin_api.connections import Connection, ConnectionStats
-from sora.servers.admin_api.domain_links import DomainLinks
-from sora.servers.admin_api.forwards import CheckedForward, ReviewedForward
-from sora.servers.admin_api.groups import MemberGroup
-from sora.servers.admin_api.mailboxes import Entry, Mailbox
-from sora.servers.admin_api.masters import NewKey
-from sora.servers.admin_api.organisations import CountedOrganisation
-from sora.servers.admin_api.providers import ProviderLinks
-from sora.servers.admin_api.proxies import FoundHome, ServerBehind
-from sora.servers.admin_api.relay import WaitingMessage
-from sora.servers.admin_api.scripts import Script
-from sora.servers.admin_api.second_factors import AccountFactors
-from sora.servers.admin_api.sending_rights import PermittedSender
-from sora.servers.admin_api.storage_check import KeptBodies, ReportedFinding
-from sora.servers.admin_api.teams import TeamMailbox, TeamSummary
-from sora.servers.admin_api.throttle import SignInsRemembered
-from sora.servers.admin_api.trace import TracedMessage
-from sora.servers.admin_api.uploads import ResolvedUploads, UploaderStatus
-from sora.servers.use_cases.recovery import DeletedMailbox, DeletedMessage, RestoredTree
-from sora.servers.use_cases.summaries import Summary
+from sora.self_service.recovery import DeletedMailbox, DeletedMessage, RestoredTree
+from sora.self_service.summaries import Summary
 from sora.storage.interfaces.administrators import AdministratorRow
 from sora.storage.interfaces.api_keys import ApiKeyRow
 from sora.storage.interfaces.credentials import CredentialRow

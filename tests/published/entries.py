@@ -9,8 +9,8 @@ import click
 from docs.generator import configuration, events, metrics
 
 from sora.admin.cli import main
-from sora.servers.admin_api.table import OPERATIONS as ADMIN_OPERATIONS
-from sora.servers.http.openapi import make_document
+from sora.administration.operations.table import OPERATIONS as ADMIN_OPERATIONS
+from sora.rest.openapi import make_document
 from sora.servers.user_api.table import OPERATIONS as USER_OPERATIONS
 from tests.published.command_output import list_output_fields
 

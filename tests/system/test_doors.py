@@ -9,7 +9,7 @@ from twisted.trial import unittest
 from sora.admin.cli import main
 from sora.admin.command_audit import READ_ONLY_WORDS
 from sora.admin.manual import NAME, iterate_commands
-from sora.servers.admin_api.table import OPERATIONS as ADMIN_OPERATIONS
+from sora.administration.operations.table import OPERATIONS as ADMIN_OPERATIONS
 from sora.servers.user_api.table import OPERATIONS as USER_OPERATIONS
 
 READING_COMMANDS = (

@@ -11,6 +11,7 @@ from twisted.trial import unittest
 
 from sora.admin.cli import main
 from sora.admin.manual import iterate_commands as all_commands
+from sora.administration.operations.table import OPERATIONS as ADMIN_OPERATIONS
 from sora.config.load import SecretRequirement, parse_configuration
 from sora.config.model import Configuration
 from sora.config.servers import TIMEOUTS, ServerSection
@@ -18,7 +19,6 @@ from sora.config.setting import NestedTable, list_settings
 from sora.core.errors import ConfigurationInvalid
 from sora.core.listening import TcpAddress
 from sora.protocols.imap import states
-from sora.servers.admin_api.table import OPERATIONS as ADMIN_OPERATIONS
 from sora.servers.imap.table import COMMANDS
 from sora.servers.user_api.table import OPERATIONS as USER_OPERATIONS
 from sora.sieve.compile import EXTENSIONS

@@ -164,7 +164,7 @@ def print_released(released: Iterable[str]) -> None:
 async def check_domain_known(api: "OperationCaller", domain: str) -> None:
     """Warn if a domain has no accounts, because its name may be mistyped."""
     # This import is slow, and most commands that parse addresses do not need it.
-    from sora.servers.admin_api.accounts import list_accounts
+    from sora.administration.operations.accounts import list_accounts
 
     if not (await api(list_accounts, domain=domain, limit=1)).accounts:
         print_note(f"warning: {domain} has no accounts; check its spelling")

@@ -1,1 +1,1 @@
-"""The rules of administration, which the HTTP API, the admin page and the commands share."""
+"""The operations and rules of administration, which the HTTP API, the admin page and the commands share."""

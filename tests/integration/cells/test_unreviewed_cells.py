@@ -8,6 +8,7 @@ from twisted.logger import capturedLogs
 
 from sora import aio
 from sora.admin.client.local_caller import make_local_caller
+from sora.administration.operations.forwards import set_forward
 from sora.app.cells.cell_lookups import AllCellsLookup, AllCellsSignIns, CellQueries
 from sora.app.wiring.storage import open_for_administration
 from sora.auth.claimed_accounts import ClaimedAccounts
@@ -17,7 +18,6 @@ from sora.host.checks.cell_checks import check_cells
 from sora.host.checks.host_probe import HostProbe
 from sora.recovery.journal.fence import JournalFence
 from sora.recovery.state_gate import CELL_CHECK_LIFETIME
-from sora.servers.admin_api.forwards import set_forward
 from tests.contract.base import ADDRESS, FIRST, HASH
 from tests.integration.cells.test_settled_moves import RestoredCellCase
 from tests.integration.recovery.installation import RESTART_POSTGRESQL

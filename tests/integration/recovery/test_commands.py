@@ -7,6 +7,7 @@ from unittest import mock
 
 from twisted.internet import reactor
 
+from sora.administration.operations.health import _check_journal
 from sora.app.wiring.closers import Closers, close_all
 from sora.app.wiring.storage import open_for_administration
 from sora.core.errors import ConfigurationInvalid, Temporary
@@ -16,7 +17,6 @@ from sora.recovery.journal.writer import NotTheWriter
 from sora.recovery.restore.state_choice import LATEST
 from sora.recovery.state_gate import OwnDatabaseGate
 from sora.recovery.states import Activity, DatabaseState
-from sora.servers.admin_api.health import _check_journal
 from sora.storage.postgres.maintenance.journal import UnmergedState
 from tests.integration import warm
 from tests.integration.recovery.installation import ANN, RESTART_POSTGRESQL, InstallationCase

@@ -16,6 +16,9 @@ from twisted.internet.threads import deferToThread
 from twisted.logger import capturedLogs
 
 from sora import aio
+from sora.administration.operations import accounts as account_operations
+from sora.administration.operations import health
+from sora.administration.operations.groups import warn_of_next_sync
 from sora.app.cells.cell_lookups import AllCellsLookup, CellQueries
 from sora.app.wiring.address_lookup import add_user_directory
 from sora.auth.build import make_authenticator
@@ -44,9 +47,6 @@ from sora.mail.delivery.forwards import ForwardRules
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.observe import metrics
 from sora.protocols.sasl.passwords import generate_password
-from sora.servers.admin_api import accounts as account_operations
-from sora.servers.admin_api import health
-from sora.servers.admin_api.groups import warn_of_next_sync
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.audit_trail import AuditQuery
 from sora.storage.interfaces.credentials import NewCredential

@@ -14,7 +14,7 @@ from sora.auth.hashing_pool import HashingRequester
 from sora.auth.password_verifier import PasswordUnusable, PasswordVerifier
 from sora.core.errors import Busy, NotPermitted
 from sora.core.password_marker import make_marker
-from sora.servers.use_cases.passwords import change_main_password
+from sora.self_service.passwords import change_main_password
 from sora.storage.interfaces.accounts import StoredCredentialHash
 
 CREDENTIALS = (StoredCredentialHash(1, make_marker("id", "stamp")),)

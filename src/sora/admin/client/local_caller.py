@@ -9,6 +9,7 @@ import attrs
 from sora.admin.client.operation_caller import Handler, OperationCaller, T, find_operation, make_declined, make_request
 from sora.admin.terminal import print_note
 from sora.administration.caller import ApiServices, BlockingRun, OperationStorage
+from sora.administration.cell_routing import route_caller
 from sora.app.control.client import ControlRequestRefused, send_control_request
 from sora.app.hostname import find_hostname
 from sora.app.wiring.operations import add_cells, make_api_services, make_local_administrator
@@ -16,9 +17,8 @@ from sora.config import host_resources
 from sora.config.model import Configuration
 from sora.core.errors import Impossible
 from sora.core.process_requests import A, D, ProcessRequest
-from sora.servers.admin_api.cell_routing import route_caller
-from sora.servers.http.operation import parse_request
-from sora.servers.http.problem import RequestProblem
+from sora.rest.operation import parse_request
+from sora.rest.problem import RequestProblem
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -17,8 +17,8 @@ from urllib.parse import quote, urlencode
 from sora.administration.caller import AdministrationCaller
 from sora.core import errors
 from sora.core.errors import SoraError, Temporary
-from sora.servers.http.json_values import from_json_value
-from sora.servers.http.operation import (
+from sora.rest.json_values import from_json_value
+from sora.rest.operation import (
     Operation,
     OperationReply,
     OperationRequest,
@@ -26,8 +26,8 @@ from sora.servers.http.operation import (
     find_values,
     parse_request,
 )
-from sora.servers.http.problem import RequestProblem
-from sora.servers.http.routes import BASE
+from sora.rest.problem import RequestProblem
+from sora.rest.routes import BASE
 
 T = TypeVar("T")
 Handler = Callable[[AdministrationCaller, Any], Awaitable[T]]

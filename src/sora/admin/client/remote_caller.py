@@ -23,11 +23,11 @@ from sora.admin.client.operation_caller import (
     make_uri,
 )
 from sora.admin.terminal import print_note
+from sora.administration.parameters import NOTICE_HEADER
 from sora.config.admin_cli import AdminCliSection
 from sora.core.errors import ConfigurationInvalid, SoraError
-from sora.servers.admin_api.parameters import NOTICE_HEADER
-from sora.servers.http.openapi import IDEMPOTENCY_PARAMETER
-from sora.servers.http.operation import Operation, OperationRequest
+from sora.rest.openapi import IDEMPOTENCY_PARAMETER
+from sora.rest.operation import Operation, OperationRequest
 
 _CONNECTION_LOST: Final = (ConnectionError, http.client.RemoteDisconnected)
 """Errors that occur if the server has closed an idle connection."""

@@ -21,7 +21,7 @@ from sora.admin.terminal import print_note
 from sora.app.control.client import ControlRequestRefused, ServerNotRunning, send_control_request
 from sora.config.location import locate_server
 from sora.core.process_requests import BEGIN_COMMAND, RUN_OPERATION, CommandStart, OperationCall
-from sora.servers.http.operation import Operation, OperationRequest
+from sora.rest.operation import Operation, OperationRequest
 
 
 class ServerOperationCaller:

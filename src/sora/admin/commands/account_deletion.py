@@ -23,16 +23,16 @@ from sora.admin.terminal import (
     print_text,
     yes_option,
 )
-from sora.core.account_states import AccountState
-from sora.core.errors import AccountExists, SoraError
-from sora.servers.admin_api.accounts import (
+from sora.administration.operations.accounts import (
     Account,
     delete_account,
     get_account,
     remove_alias,
     restore_account,
 )
-from sora.servers.admin_api.domains import retire_domain
+from sora.administration.operations.domains import retire_domain
+from sora.core.account_states import AccountState
+from sora.core.errors import AccountExists, SoraError
 from sora.storage.interfaces.accounts import AccountStatus
 
 
@@ -184,7 +184,7 @@ def restore(invocation: Invocation, *, email: str, as_json: bool) -> None:
 
 
 def _change_hold(invocation: Invocation, email: str, reason: str | None, *, as_json: bool) -> None:
-    from sora.servers.admin_api.recovery import end_hold, set_hold
+    from sora.administration.operations.recovery import end_hold, set_hold
 
     async def work(api: OperationCaller) -> Account:
         if reason is None:

@@ -10,9 +10,9 @@ from sora.admin.commands.forwards import describe_unread_addresses
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import address_callback, email_option
 from sora.admin.terminal import confirm, json_option, print_note, print_text, yes_option
+from sora.administration.operations.leaving import leave_account
+from sora.administration.operations.profiles import AccountProfile
 from sora.core.address import CATCH_ALL
-from sora.servers.admin_api.leaving import leave_account
-from sora.servers.admin_api.profiles import AccountProfile
 
 _DOMAIN_LOCAL_PARTS: Final = (CATCH_ALL, "postmaster", "abuse", "root")
 """The local parts of addresses that serve a domain, and not a person."""

@@ -29,10 +29,7 @@ from sora.admin.terminal import (
     print_note,
     print_text,
 )
-from sora.core.account_states import AccountState
-from sora.core.errors import AccountExists, NoSuchAccount, NotPermitted
-from sora.core.units import format_size
-from sora.servers.admin_api.accounts import (
+from sora.administration.operations.accounts import (
     Account,
     Usable,
     add_alias,
@@ -43,6 +40,9 @@ from sora.servers.admin_api.accounts import (
     remove_alias,
     update_account,
 )
+from sora.core.account_states import AccountState
+from sora.core.errors import AccountExists, NoSuchAccount, NotPermitted
+from sora.core.units import format_size
 from sora.storage.interfaces.accounts import AccountStatus
 
 PAGE_SIZE: Final = 1_000
@@ -180,8 +180,8 @@ def _create_with_addresses(
     *,
     as_json: bool,
 ) -> None:
-    from sora.servers.admin_api.credentials import add_credential
-    from sora.servers.admin_api.quotas import set_quota
+    from sora.administration.operations.credentials import add_credential
+    from sora.administration.operations.quotas import set_quota
 
     async def work(api: OperationCaller) -> Account:
         domain = own.email.rpartition("@")[2]
@@ -269,8 +269,8 @@ def list_(
 @pass_invocation
 def show(invocation: Invocation, *, email: str, as_json: bool) -> None:
     """Show one account, found by any of its addresses."""
-    from sora.servers.admin_api.credentials import list_credentials
-    from sora.servers.admin_api.organisations import get_organisation
+    from sora.administration.operations.credentials import list_credentials
+    from sora.administration.operations.organisations import get_organisation
 
     async def work(api: OperationCaller) -> tuple[Account, bool, str]:
         account = await api(get_account, email=email)
@@ -364,7 +364,7 @@ def update(
     **password_options: Any,
 ) -> None:
     """Change the password, aliases, status or other settings of an account."""
-    from sora.servers.admin_api.quotas import set_quota
+    from sora.administration.operations.quotas import set_quota
 
     refuse_shared_account(email)
     nothing_else = not (added or removed or status or make_primary or quota is not None or backend is not None)

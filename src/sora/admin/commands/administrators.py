@@ -6,7 +6,7 @@ from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import check_domain_known, domain_callback, email_option
 from sora.admin.terminal import json_option, print_lines, print_text
-from sora.servers.admin_api.administrators import list_administrators, remove_administrator, set_administrator
+from sora.administration.operations.administrators import list_administrators, remove_administrator, set_administrator
 from sora.storage.interfaces.administrators import AdministratorRow
 
 

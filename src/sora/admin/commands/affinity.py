@@ -7,7 +7,7 @@ import click
 from sora.admin.invocation import Invocation, exit_refused, pass_invocation
 from sora.admin.parameters import address_callback
 from sora.admin.terminal import json_option, print_json, print_text
-from sora.servers.admin_api.proxies import delete_affinity, get_affinity, list_affinity, set_affinity
+from sora.administration.operations.proxies import delete_affinity, get_affinity, list_affinity, set_affinity
 
 _ROW_FORMAT: Final = "{user:50} {backend}"
 _user_option = click.option("--user", callback=address_callback, required=True, help="The user's sign-in name.")

@@ -8,7 +8,7 @@ from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import domain_callback, make_callback
 from sora.admin.password_bounds import expires_option
 from sora.admin.terminal import format_time, json_option, print_json, print_lines, print_text
-from sora.servers.admin_api.masters import KEY_NAME, create_api_key, list_api_keys, revoke_api_key
+from sora.administration.operations.masters import KEY_NAME, create_api_key, list_api_keys, revoke_api_key
 from sora.storage.interfaces.api_keys import ApiKeyRow
 
 name_argument = click.argument("name", callback=make_callback(KEY_NAME.parse))

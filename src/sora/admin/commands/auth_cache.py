@@ -4,7 +4,7 @@ import click
 
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.terminal import TerminalTable, json_option, print_json
-from sora.servers.admin_api.throttle import get_sign_in_cache
+from sora.administration.operations.throttle import get_sign_in_cache
 
 
 @click.group("auth-cache")

@@ -7,7 +7,7 @@ import click
 
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.terminal import json_option, print_json, print_text
-from sora.servers.admin_api.proxies import drain_backend, list_backends, maintain_backend, undrain_backend
+from sora.administration.operations.proxies import drain_backend, list_backends, maintain_backend, undrain_backend
 
 _ROW_FORMAT: Final = "{proxy:20} {backend:30} {state:8} {connections:>11}  {trouble}"
 _backend_argument = click.argument("backend", metavar="HOST[:PORT]")

@@ -4,8 +4,8 @@ import click
 
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.terminal import TerminalTable, confirm, json_option, print_json, print_rows, print_text, yes_option
+from sora.administration.operations.cache import CacheMetric, get_cache_metrics, get_cache_stats, purge_cache
 from sora.core.units import format_duration
-from sora.servers.admin_api.cache import CacheMetric, get_cache_metrics, get_cache_stats, purge_cache
 
 
 @click.group()

@@ -13,8 +13,7 @@ from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.invocation import REFUSED, TEMPORARY, Invocation, exit_refused, pass_invocation
 from sora.admin.parameters import address_callback
 from sora.admin.terminal import TerminalProgress, TerminalTable, json_option, print_json, print_note, print_text
-from sora.core.errors import StoreStaysAway
-from sora.servers.admin_api.storage_check import (
+from sora.administration.operations.storage_check import (
     CheckedPart,
     KeptBodies,
     ReportedFinding,
@@ -23,6 +22,7 @@ from sora.servers.admin_api.storage_check import (
     repair_storage,
     verify_body,
 )
+from sora.core.errors import StoreStaysAway
 
 FINDINGS_MAX: Final = 10_000
 """The number of findings after which the check ends. A repair can be run again for the others."""

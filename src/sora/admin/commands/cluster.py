@@ -7,7 +7,7 @@ import click
 
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.terminal import json_option, print_json, print_text
-from sora.servers.admin_api.cluster import get_cluster_status, leave_cluster, list_cluster_members
+from sora.administration.operations.cluster import get_cluster_status, leave_cluster, list_cluster_members
 
 _ROW_FORMAT: Final = "{node:30} {address:30} {state:8} {remark}"
 

@@ -8,7 +8,7 @@ from sora.admin.commands.throttle import list_throttled_
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import address_callback, make_callback, parse_network
 from sora.admin.terminal import TerminalTable, json_option, print_json, print_note, print_rows, print_text
-from sora.servers.admin_api.connections import (
+from sora.administration.operations.connections import (
     LISTED_MAX,
     MAIL_PROTOCOLS,
     Connection,

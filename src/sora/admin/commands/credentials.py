@@ -29,9 +29,9 @@ from sora.admin.terminal import (
     print_text,
     yes_option,
 )
-from sora.servers.admin_api.accounts import add_alias, delete_address, get_address
-from sora.servers.admin_api.credentials import add_credential, list_credentials, revoke_credential
-from sora.servers.use_cases.passwords import NewPassword, check_credential_name
+from sora.administration.operations.accounts import add_alias, delete_address, get_address
+from sora.administration.operations.credentials import add_credential, list_credentials, revoke_credential
+from sora.self_service.passwords import NewPassword, check_credential_name
 from sora.storage.interfaces.accounts import CredentialKind
 from sora.storage.interfaces.credentials import CredentialRow
 

@@ -9,7 +9,7 @@ import click
 from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.invocation import REFUSED, TEMPORARY, Invocation, pass_invocation
 from sora.admin.terminal import json_option, print_json, print_text
-from sora.servers.admin_api.delivery import Recipient, deliver_mail
+from sora.administration.operations.delivery import Recipient, deliver_mail
 
 
 @attrs.frozen

@@ -9,7 +9,7 @@ from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.invocation import REFUSED, Invocation, pass_invocation
 from sora.admin.parameters import parse_listed_address
 from sora.admin.terminal import TerminalProgress, json_option, print_json, print_text
-from sora.servers.admin_api.descriptions import count_outdated, describe_bodies
+from sora.administration.operations.descriptions import count_outdated, describe_bodies
 
 
 @attrs.define

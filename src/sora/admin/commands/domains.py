@@ -9,9 +9,7 @@ from sora.admin.commands.accounts import warn_of_kept_domain, warn_of_refused_do
 from sora.admin.invocation import Invocation, exit_refused, exit_with_error, pass_invocation
 from sora.admin.parameters import check_domain_known, domain_callback, make_callback
 from sora.admin.terminal import confirm, json_option, print_json, print_note, print_text, yes_option
-from sora.core.errors import SoraError
-from sora.host.setup.root_alias import parse_root_recipient
-from sora.servers.admin_api.domain_links import (
+from sora.administration.operations.domain_links import (
     Organisation,
     add_alias_domain,
     link_domains,
@@ -20,6 +18,8 @@ from sora.servers.admin_api.domain_links import (
     rename_domain,
     unlink_domain,
 )
+from sora.core.errors import SoraError
+from sora.host.setup.root_alias import parse_root_recipient
 
 domain_argument = click.argument("domain", callback=domain_callback)
 
@@ -130,11 +130,11 @@ def remove(invocation: Invocation, *, domain: str, root_to: str | None, yes: boo
     Postfix no longer accepts its mail, its DKIM keys are deleted, and it gets no more certificates. Its remaining
     shared mailboxes, groups, links and rights end too. `accounts purge-domain` deletes its accounts.
     """
+    from sora.administration.operations.domains import retire_domain
     from sora.host.setup import host
     from sora.host.setup.domain_removal import check_host_recipients, remove_domain
     from sora.host.setup.postfix_domains import OWN_TRANSPORT
     from sora.host.setup.web_server import format_advice
-    from sora.servers.admin_api.domains import retire_domain
 
     configuration = invocation.load_configuration()
     try:

@@ -9,7 +9,7 @@ import click
 from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.invocation import REFUSED, Invocation, pass_invocation
 from sora.admin.terminal import TerminalProgress, json_option, print_json, print_text
-from sora.servers.admin_api.attachments import AttachmentBacklog, count_waiting_attachments, queue_attachments
+from sora.administration.operations.attachments import AttachmentBacklog, count_waiting_attachments, queue_attachments
 
 _POLL_INTERVAL: Final = 2.0
 

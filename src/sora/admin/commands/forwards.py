@@ -10,11 +10,8 @@ from sora.admin.commands.accounts import warn_of_refused_domains
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import domain_callback, new_address_callback
 from sora.admin.terminal import json_option, print_json, print_note, print_rows, print_text
-from sora.core.account_states import AccountState
-from sora.core.errors import AddressInvalid, Impossible, NewDomain, NoSuchAccount, SoraError, Temporary
-from sora.mail.delivery.forwards import parse_target
-from sora.servers.admin_api.accounts import get_account
-from sora.servers.admin_api.forwards import (
+from sora.administration.operations.accounts import get_account
+from sora.administration.operations.forwards import (
     CheckedForward,
     ReviewedForward,
     delete_forward,
@@ -22,6 +19,9 @@ from sora.servers.admin_api.forwards import (
     review_forwards,
     set_forward,
 )
+from sora.core.account_states import AccountState
+from sora.core.errors import AddressInvalid, Impossible, NewDomain, NoSuchAccount, SoraError, Temporary
+from sora.mail.delivery.forwards import parse_target
 
 TargetChange = Callable[[OperationCaller, Sequence[str]], Awaitable[Sequence[str]]]
 """Returns the new targets for the present ones."""
@@ -122,7 +122,7 @@ async def _list_addresses(api: OperationCaller, address: str) -> set[str]:
 
 async def _warn_of_forwarded_lists(api: OperationCaller, email: str) -> None:
     """Say if a new forward also passes on the mail that its account gets as a member."""
-    from sora.servers.admin_api.profiles import get_profile
+    from sora.administration.operations.profiles import get_profile
 
     # The forward is stored, so a cell that is away must not fail the command.
     with suppress(Temporary):

@@ -24,7 +24,7 @@ from sora.core.process_requests import (
 )
 
 if TYPE_CHECKING:
-    from sora.servers.admin_api.health import Health
+    from sora.administration.operations.health import Health
 
 
 @click.command()
@@ -81,7 +81,7 @@ def _is_database_readable(trouble: str) -> bool:
 
 
 def _read_parts(invocation: Invocation) -> "Sequence[Health]":
-    from sora.servers.admin_api.health import get_health
+    from sora.administration.operations.health import get_health
 
     return _read_proxy_parts(invocation) if invocation.is_on_proxy else invocation.call(get_health).parts
 
@@ -132,8 +132,8 @@ def _print_summary(configuration: Configuration) -> None:
 
 def _read_proxy_parts(invocation: Invocation) -> "Sequence[Health]":
     """Return the parts that a host without a store has."""
-    from sora.servers.admin_api.health import Health, Status, judge_cluster
-    from sora.servers.admin_api.proxies import list_backends
+    from sora.administration.operations.health import Health, Status, judge_cluster
+    from sora.administration.operations.proxies import list_backends
 
     backends = invocation.call_proxies(list_backends).backends
     troubles = [

@@ -15,16 +15,16 @@ from sora.admin.migration.account_import import (
 )
 from sora.admin.parameters import domain_callback
 from sora.admin.terminal import TerminalTable, dry_run_option, json_option
+from sora.administration.operations.accounts import Account, create_account, get_account, update_account
+from sora.administration.operations.organisations import CountedOrganisation, get_organisation
+from sora.administration.operations.profile_changes import update_profile
+from sora.administration.operations.quotas import set_quota
 from sora.auth.account_table import AccountTableRow, read_account_table
 from sora.auth.new_password import check_foreign_hash
 from sora.auth.passwd_file import SkippedPasswdLine
 from sora.core.errors import AccountExists, NoSuchAccount, SoraError
 from sora.core.units import format_size
 from sora.protocols.sasl.passwords import check_new_password, generate_password
-from sora.servers.admin_api.accounts import Account, create_account, get_account, update_account
-from sora.servers.admin_api.organisations import CountedOrganisation, get_organisation
-from sora.servers.admin_api.profile_changes import update_profile
-from sora.servers.admin_api.quotas import set_quota
 from sora.storage.interfaces.accounts import AccountStatus, describe_taken_address
 
 

@@ -19,11 +19,7 @@ from sora.admin.terminal import (
     print_text,
     yes_option,
 )
-from sora.core.errors import MailboxNameInvalid, SoraError
-from sora.core.units import format_size
-from sora.mail.mailbox.mailbox_rules import SPECIAL_USES, normalize_mailbox_name
-from sora.protocols.imap.mailbox_name import decode
-from sora.servers.admin_api.mailboxes import (
+from sora.administration.operations.mailboxes import (
     Mailbox,
     create_mailbox,
     delete_mailbox,
@@ -32,6 +28,10 @@ from sora.servers.admin_api.mailboxes import (
     subscribe_mailbox,
     unsubscribe_mailbox,
 )
+from sora.core.errors import MailboxNameInvalid, SoraError
+from sora.core.units import format_size
+from sora.mail.mailbox.mailbox_rules import SPECIAL_USES, normalize_mailbox_name
+from sora.protocols.imap.mailbox_name import decode
 
 ENCODED_NAME: Final = re.compile(r"&[A-Za-z0-9+,]+-")
 """Matches encoded characters in a name that was imported without decoding its modified UTF-7."""

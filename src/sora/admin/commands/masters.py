@@ -10,7 +10,13 @@ from sora.admin.parameters import domain_callback, make_callback
 from sora.admin.password_bounds import format_bounds, network_option, protocol_option
 from sora.admin.password_input import PasswordInput, add_stdin_options
 from sora.admin.terminal import format_time, json_option, print_json, print_lines, print_note, print_text
-from sora.servers.admin_api.masters import MASTER_NAME, add_master, list_master_uses, list_masters, remove_master
+from sora.administration.operations.masters import (
+    MASTER_NAME,
+    add_master,
+    list_master_uses,
+    list_masters,
+    remove_master,
+)
 from sora.storage.interfaces.masters import MasterRow, PastMasterUse
 
 name_argument = click.argument("name", callback=make_callback(MASTER_NAME.parse))

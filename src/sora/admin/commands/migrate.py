@@ -6,7 +6,7 @@ import click
 
 from sora.admin.invocation import Invocation, exit_refused, pass_invocation
 from sora.admin.terminal import dry_run_option, json_option, print_json, print_text
-from sora.servers.admin_api.health import get_schema
+from sora.administration.operations.health import get_schema
 from sora.storage.interfaces.schema import SchemaStatus
 
 if TYPE_CHECKING:

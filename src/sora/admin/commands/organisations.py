@@ -9,13 +9,13 @@ from sora.admin.client.operation_caller import NULL, OperationCaller
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import domain_callback
 from sora.admin.terminal import json_option, print_json, print_text
-from sora.core.organisation_states import OrganisationState
-from sora.servers.admin_api.organisations import (
+from sora.administration.operations.organisations import (
     CountedOrganisation,
     get_organisation,
     list_organisations,
     set_organisation,
 )
+from sora.core.organisation_states import OrganisationState
 
 
 @click.group()

@@ -6,7 +6,7 @@ from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import add_account_argument, address_callback, check_domain_known, domain_callback
 from sora.admin.terminal import confirm, json_option, print_json, print_text, yes_option
-from sora.servers.admin_api.providers import (
+from sora.administration.operations.providers import (
     MainPasswordRule,
     get_main_password_rule,
     list_provider_links,

@@ -15,9 +15,7 @@ from sora.admin.parameters import (
     size_limit_callback,
 )
 from sora.admin.terminal import json_option, print_json, print_text
-from sora.core.quota import QuotaUsage
-from sora.core.units import format_size
-from sora.servers.admin_api.quotas import (
+from sora.administration.operations.quotas import (
     clear_domain_quota,
     clear_quota,
     get_domain_quota,
@@ -25,6 +23,8 @@ from sora.servers.admin_api.quotas import (
     set_domain_quota,
     set_quota,
 )
+from sora.core.quota import QuotaUsage
+from sora.core.units import format_size
 
 
 def _parse_count(text: str) -> int:

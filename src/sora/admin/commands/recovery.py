@@ -17,13 +17,18 @@ from sora.admin.terminal import (
     print_note,
     print_text,
 )
+from sora.administration.operations.recovery import (
+    LISTED_MAX,
+    list_deleted_mailboxes,
+    list_deleted_messages,
+    restore_mailbox,
+)
+from sora.administration.operations.recovery import restore_messages as restore_messages_
 from sora.core.errors import NoSuchMailbox
 from sora.core.units import format_duration
 from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name
 from sora.mail.mailbox.recovery import RestoredPart
-from sora.servers.admin_api.recovery import LISTED_MAX, list_deleted_mailboxes, list_deleted_messages, restore_mailbox
-from sora.servers.admin_api.recovery import restore_messages as restore_messages_
-from sora.servers.use_cases.recovery import DeletedMailbox, DeletedMessage, RestoredTree
+from sora.self_service.recovery import DeletedMailbox, DeletedMessage, RestoredTree
 from sora.storage.interfaces.recovery import parse_expunged_id
 
 

@@ -19,9 +19,7 @@ from sora.admin.terminal import (
     print_text,
     yes_option,
 )
-from sora.core.errors import Impossible
-from sora.core.units import format_size
-from sora.servers.admin_api.relay import (
+from sora.administration.operations.relay import (
     WaitingMessage,
     delete_queued,
     get_queued_content,
@@ -31,6 +29,8 @@ from sora.servers.admin_api.relay import (
     retry_failed,
     retry_queued,
 )
+from sora.core.errors import Impossible
+from sora.core.units import format_size
 from sora.storage.interfaces.outbox import Destination, OutboxState
 
 PAGE_SIZE = 1_000

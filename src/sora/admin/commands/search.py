@@ -8,10 +8,10 @@ import click
 from sora.admin.invocation import REFUSED, Invocation, pass_invocation
 from sora.admin.parameters import add_account_argument, moment_callback
 from sora.admin.terminal import TerminalTable, format_time, json_option, print_json, print_note
-from sora.servers.admin_api.search import find_messages
-from sora.servers.http.json_values import to_json_value
-from sora.servers.use_cases.search import PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX
-from sora.servers.use_cases.summaries import Summary
+from sora.administration.operations.search import find_messages
+from sora.rest.json_values import to_json_value
+from sora.self_service.search import PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX
+from sora.self_service.summaries import Summary
 
 
 @click.command()

@@ -6,7 +6,11 @@ from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import add_account_argument
 from sora.admin.terminal import confirm, format_time, json_option, print_json, print_note, print_text, yes_option
-from sora.servers.admin_api.second_factors import list_second_factors, reset_second_factors, set_factor_requirement
+from sora.administration.operations.second_factors import (
+    list_second_factors,
+    reset_second_factors,
+    set_factor_requirement,
+)
 
 
 @click.group(name="second-factor")
@@ -43,7 +47,7 @@ def show(invocation: Invocation, *, account: str, as_json: bool) -> None:
 @pass_invocation
 def reset(invocation: Invocation, *, account: str, yes: bool) -> None:
     """Remove all second factors and recovery codes of ACCOUNT, and end its sign-ins. App passwords stay."""
-    from sora.servers.admin_api.credentials import list_credentials
+    from sora.administration.operations.credentials import list_credentials
     from sora.storage.interfaces.accounts import CredentialKind
 
     confirm(f"Remove the second factors of {account}?", yes=yes)

@@ -25,9 +25,7 @@ from sora.admin.terminal import (
     print_text,
     yes_option,
 )
-from sora.core.errors import NoSuchAccount
-from sora.core.rights import ALL_RIGHTS, RIGHT_WORDS, Rights, format_rights, parse_right_words
-from sora.servers.admin_api.groups import (
+from sora.administration.operations.groups import (
     add_member,
     create_group,
     create_shared_mailbox,
@@ -35,7 +33,7 @@ from sora.servers.admin_api.groups import (
     list_groups,
     remove_member,
 )
-from sora.servers.admin_api.mailboxes import (
+from sora.administration.operations.mailboxes import (
     Mailbox,
     delete_mailbox,
     get_acl,
@@ -43,6 +41,8 @@ from sora.servers.admin_api.mailboxes import (
     list_mailboxes,
     revoke_rights,
 )
+from sora.core.errors import NoSuchAccount
+from sora.core.rights import ALL_RIGHTS, RIGHT_WORDS, Rights, format_rights, parse_right_words
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME, parse_identifier
 
 T = TypeVar("T")

@@ -12,9 +12,7 @@ from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.invocation import REFUSED, Invocation, exit_refused, pass_invocation
 from sora.admin.parameters import email_option
 from sora.admin.terminal import TerminalTable, json_option, print_content, print_json, print_text
-from sora.app.command_storage import CommandStorage
-from sora.core.errors import NoSuchAccount
-from sora.servers.admin_api.scripts import (
+from sora.administration.operations.scripts import (
     activate_script,
     deactivate_scripts,
     delete_script,
@@ -22,6 +20,8 @@ from sora.servers.admin_api.scripts import (
     list_scripts,
     put_script,
 )
+from sora.app.command_storage import CommandStorage
+from sora.core.errors import NoSuchAccount
 from sora.sieve.actions import describe_action
 from sora.sieve.parse import ScriptInvalid
 from sora.storage.interfaces.accounts import RecipientRow

@@ -8,15 +8,14 @@ from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import address_callback, domain_callback, new_address_callback
 from sora.admin.terminal import confirm, json_option, print_json, print_note, print_rows, print_text, yes_option
-from sora.core.errors import SoraError
-from sora.servers.admin_api.sending_rights import (
+from sora.administration.operations.sending_rights import (
     PermittedSenders,
     grant_sending,
     list_senders,
     parse_sender,
     revoke_sending,
 )
-from sora.servers.admin_api.teams import (
+from sora.administration.operations.teams import (
     TeamMailbox,
     TeamSummary,
     create_team,
@@ -25,6 +24,7 @@ from sora.servers.admin_api.teams import (
     list_teams,
     update_team,
 )
+from sora.core.errors import SoraError
 
 
 def _parse_sender(context: click.Context, parameter: click.Parameter, text: str) -> str:

@@ -17,7 +17,7 @@ from sora.admin.terminal import (
     print_text,
     yes_option,
 )
-from sora.servers.admin_api.certificates import (
+from sora.administration.operations.certificates import (
     Certificate,
     delete_certificate,
     get_certificate,

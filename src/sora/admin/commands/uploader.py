@@ -14,8 +14,8 @@ from sora.admin.terminal import (
     print_note,
     print_text,
 )
-from sora.servers.admin_api.parameters import PAGE_SIZE_MAX
-from sora.servers.admin_api.uploads import get_uploader_status, resolve_uploads, retry_uploads
+from sora.administration.operations.uploads import get_uploader_status, resolve_uploads, retry_uploads
+from sora.administration.parameters import PAGE_SIZE_MAX
 
 
 @click.group()

@@ -14,6 +14,7 @@ from sora import aio
 from sora.admin.command_audit import record_command
 from sora.admin.invocation import Invocation
 from sora.admin.terminal import print_json, print_text
+from sora.administration.operations.health import Overview, get_health
 from sora.aio import Reactor
 from sora.app.command_storage import CommandStorage
 from sora.app.control.client import find_server_problem
@@ -54,7 +55,6 @@ from sora.host.checks.service_checks import (
 from sora.host.configuration_check import RemarkSeverity
 from sora.host.setup.zone import find_public_addresses
 from sora.net.dns_client import DnsClient
-from sora.servers.admin_api.health import Overview, get_health
 
 Check = Callable[[ExaminedService], list[DoctorFinding] | Awaitable[list[DoctorFinding]]]
 CHECKS: Final[dict[str, Check]] = {

@@ -545,7 +545,7 @@ def _try_mail(invocation: Invocation, planned: QuickstartPlan, given: dict[str, 
 async def _print_pages(planned: QuickstartPlan, storage: CommandStorage, reactor: "Reactor") -> None:
     """Print the addresses of the webmail and the admin page, and create a key for the latter if there is none."""
     from sora.admin.client.local_caller import make_local_caller
-    from sora.servers.admin_api.masters import create_api_key
+    from sora.administration.operations.masters import create_api_key
 
     for server in planned.configuration.list_reachable_servers(USER_API):
         if server.webmail:

@@ -18,7 +18,7 @@ from sora.auth.throttle import ThrottleRules
 from sora.config.model import Configuration
 from sora.config.servers import HTTP_API, ServerSection
 from sora.servers.dashboard.people import AdminPagePeople
-from sora.servers.use_cases.browser_sign_in import BrowserSignIn
+from sora.servers.http.browser_sign_in import BrowserSignIn
 
 COOKIE: Final = "sora-admin"
 IDLE_MAX: Final = 3_600.0

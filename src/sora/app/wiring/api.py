@@ -10,6 +10,7 @@ from twisted.python.threadpool import ThreadPool
 
 from sora import aio
 from sora.administration.caller import ApiServices
+from sora.administration.operations.table import OPERATIONS
 from sora.app.control.client import ControlRequestRefused, send_control_request
 from sora.app.hostname import find_hostname
 from sora.app.wiring.appearance import make_appearance
@@ -32,7 +33,6 @@ from sora.recovery.states import Activity
 from sora.servers.acme.http_challenges import AcmeChallengeResponder
 from sora.servers.acme.tls_alpn_challenges import ValidationFactory
 from sora.servers.admin_api.calls import ApiCallerLookup, ApiCallHandler
-from sora.servers.admin_api.table import OPERATIONS
 from sora.servers.dashboard.people import AdminPagePeople
 from sora.servers.dashboard.responder import DashboardResponder
 from sora.servers.http.autoconfig import SERVER_LIMITS, AutoconfigResponder
@@ -41,7 +41,7 @@ from sora.servers.http.server import CONNECTIONS_MAX, ApiFactory, HttpServerLimi
 
 if TYPE_CHECKING:
     from sora.app.wiring.admin_sign_in import AdminPageAuthentication
-    from sora.servers.use_cases.browser_sign_in import BrowserSignIn
+    from sora.servers.http.browser_sign_in import BrowserSignIn
 
 THREADS_MAX: Final = 2
 """Threads that hash passwords, which must not block requests to the other processes."""

@@ -9,10 +9,10 @@ from sora.auth.sessions import TokenSessions
 from sora.auth.sign_in_gate import SignInGate
 from sora.auth.single_sign_on import SingleSignOn
 from sora.config.model import Configuration
-from sora.servers.use_cases.browser_sign_in import AdmitUser, BrowserSignIn
-from sora.servers.use_cases.caller import RunInThread
-from sora.servers.use_cases.factor_calls import FactorCalls
-from sora.servers.use_cases.page_requests import PageCookie
+from sora.self_service.caller import RunInThread
+from sora.servers.http.browser_sign_in import AdmitUser, BrowserSignIn
+from sora.servers.http.factor_calls import FactorCalls
+from sora.servers.http.page_requests import PageCookie
 from sora.storage.interfaces.mail_store import MailStore
 
 

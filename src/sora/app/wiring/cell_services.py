@@ -11,7 +11,7 @@ from sora.storage.postgres.moves.leftovers import drop_left_addresses
 
 
 class ServicesOfCells:
-    """`servers.admin_api.parameters.CellServices` on the cells of a configuration."""
+    """`administration.caller.CellServices` on the cells of a configuration."""
 
     def __init__(
         self,

@@ -7,14 +7,14 @@ from datetime import UTC, datetime
 from http import HTTPStatus
 
 from sora.administration.caller import ApiServices
+from sora.administration.cell_routing import route_caller
+from sora.administration.operations.table import OPERATIONS
 from sora.app.wiring.operations import make_local_administrator
 from sora.core.errors import SoraError
 from sora.core.process_requests import BEGIN_COMMAND, RUN_OPERATION, OperationOutcome, RequestMessage
-from sora.servers.admin_api.cell_routing import route_caller
-from sora.servers.admin_api.table import OPERATIONS
-from sora.servers.http.json_values import to_json_value
-from sora.servers.http.operation import OperationReply, OperationRequest, parse_request
-from sora.servers.http.problem import RequestProblem, make_error_problem
+from sora.rest.json_values import to_json_value
+from sora.rest.operation import OperationReply, OperationRequest, parse_request
+from sora.rest.problem import RequestProblem, make_error_problem
 from sora.storage.interfaces.audit_trail import AuditEvent
 
 

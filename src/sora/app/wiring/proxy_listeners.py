@@ -44,7 +44,7 @@ from sora.storage.interfaces.single_sign_on import ProviderLink
 if TYPE_CHECKING:
     # Proxies do not import the mail store: that saves memory.
     from sora.app.wiring.server_services import ServerServices
-    from sora.servers.use_cases.caller import UserEventListener
+    from sora.self_service.caller import UserEventListener
 
 HTTP_IDLE_TIMEOUT: Final = 300.0
 """Seconds of silence after which a connection to the user API ends; a client that waits for events gets data more

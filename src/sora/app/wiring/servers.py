@@ -45,7 +45,6 @@ from sora.net.client_connection import ClientConnectionFactory
 from sora.observe.tenant_metrics import TENANTS, TenantMetricSettings
 from sora.protocols.imap import acl_parse
 from sora.protocols.imap.commands import JMAP_ACCESS
-from sora.servers.http.memory import SendingMemory
 from sora.servers.imap.dispatch import ImapFactory
 from sora.servers.imap.services import CapabilityFilter, ImapServices, find_hidden_capabilities, normalize_capabilities
 from sora.servers.imap.table import COMMANDS
@@ -58,6 +57,7 @@ from sora.servers.pop3 import Pop3Factory, Pop3Services
 from sora.servers.proxy.assigned_accounts import AssignedAccounts
 from sora.storage.interfaces.accounts import SignInStore
 from sora.storage.postgres.mail.locks import PostgresLocks
+from sora.storage.transfers.sending_memory import SendingMemory
 
 if TYPE_CHECKING:
     from sora.servers.user_api.factory import UserApi, UserApiFactory

@@ -25,19 +25,19 @@ from sora.mail.mailbox.recovery import MailRecovery
 from sora.mail.storing.uploaded_blobs import BlobKeeper
 from sora.protocols.jmap.limits import JmapLimits
 from sora.relay.list_unsubscriber import ListUnsubscriber
+from sora.self_service.caller import RunInThread, UserEventListener, UserServices
 from sora.servers.http.autoconfig import SharedPortResponder
+from sora.servers.http.browser_sign_in import BrowserSignIn
 from sora.servers.http.connection_limits import HttpConnectionLimits
-from sora.servers.http.memory import SendingMemory
 from sora.servers.http.server import HttpServerLimits, RequestHandler
 from sora.servers.jmap.calls.context import JmapServices, WebPushServices
 from sora.servers.jmap.responder import JmapResponder
-from sora.servers.use_cases.browser_sign_in import BrowserSignIn
-from sora.servers.use_cases.caller import RunInThread, UserEventListener, UserServices
 from sora.servers.user_api.calls import UserApiCallHandler
 from sora.servers.user_api.factory import UserApi
 from sora.servers.user_api.table import OPERATIONS
 from sora.servers.webmail.files import OwnWebmailFiles, WebmailFiles
 from sora.servers.webmail.responder import COOKIE, WebmailResponder, admit_to_webmail
+from sora.storage.transfers.sending_memory import SendingMemory
 
 
 def make_user_api(

@@ -14,11 +14,11 @@ from sora.host.configuration_check import RemarkSeverity
 from sora.host.setup.sender_rewriting import REVERSE_MAP
 
 if TYPE_CHECKING:
+    from sora.administration.operations.health import Overview
     from sora.aio import Reactor
     from sora.app.command_storage import CommandStorage
     from sora.host.checks.host_probe import HostProbe
     from sora.net.dns_client import DnsQuery
-    from sora.servers.admin_api.health import Overview
 
 
 @attrs.frozen

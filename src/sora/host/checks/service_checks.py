@@ -9,6 +9,7 @@ from typing import Final
 
 import attrs
 
+from sora.administration.operations.health import GIBIBYTE, SPACE_LOW, Status
 from sora.app.monitoring.health import DATABASE_SILENT, DATABASE_UNWRITABLE
 from sora.config.location import HOST_FILE
 from sora.config.servers import AUTOCONFIG
@@ -34,7 +35,6 @@ from sora.host.setup.spam_filter import MILTER, MILTER_PORT
 from sora.host.setup.unit import BACKUP_SERVICE, BACKUPS
 from sora.host.setup.web_server import find_routes
 from sora.recovery.backup.loss_estimate import estimate_loss, make_backup_setup
-from sora.servers.admin_api.health import GIBIBYTE, SPACE_LOW, Status
 
 SMTP_PORT: Final = 25
 SUBMISSION_PORT: Final = 465

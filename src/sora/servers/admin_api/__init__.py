@@ -1,1 +1,1 @@
-"""The operations of the administration API: one file for each kind of object, and a table of all operations."""
+"""Serves the operations of `administration` over HTTP."""

@@ -13,20 +13,20 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from sora import aio
+from sora.administration.audit_details import describe_given_rights, describe_parameters
 from sora.administration.caller import AdministrationCaller, ApiServices
+from sora.administration.cell_routing import route_caller
+from sora.administration.domain_limits import admit_call
+from sora.administration.parameters import NOTICE_HEADER
 from sora.auth.api_key import EXAMPLE_KEY_WARNING, hash_key, is_example_key
 from sora.auth.networks import parse_ip
 from sora.core.errors import AuthenticationFailed, SoraError
-from sora.servers.admin_api.audit_details import describe_given_rights, describe_parameters
-from sora.servers.admin_api.cell_routing import route_caller
-from sora.servers.admin_api.domain_limits import admit_call
-from sora.servers.admin_api.parameters import NOTICE_HEADER
+from sora.rest.operation import Operation
+from sora.rest.problem import RequestProblem
+from sora.rest.routes import OperationRoutes
 from sora.servers.http.exchange import HttpAnswer, HttpRequestData
 from sora.servers.http.idempotency import find_repeatable, make_call_record, run_recorded
-from sora.servers.http.operation import Operation
 from sora.servers.http.operation_runner import make_error_answer, parse_call, run_operation
-from sora.servers.http.problem import RequestProblem
-from sora.servers.http.routes import OperationRoutes
 from sora.storage.interfaces.administrators import AdministratorRow
 from sora.storage.interfaces.api_keys import ApiCall, ApiKey, ApiKeyAccess, ApiKeyStore, RepeatableCall
 from sora.storage.interfaces.audit_trail import AuditEvent

@@ -12,7 +12,7 @@ from sora.servers.http.exchange import HttpAnswer, HttpRequestData
 from sora.storage.interfaces.administrators import AdministratorRow, AdministratorStore
 
 if TYPE_CHECKING:
-    from sora.servers.use_cases.browser_sign_in import BrowserSignIn
+    from sora.servers.http.browser_sign_in import BrowserSignIn
 
 _NO_RIGHTS_TEXT: Final = "this account is not an administrator"
 

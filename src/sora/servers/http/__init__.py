@@ -1,1 +1,1 @@
-"""The HTTP server and what its APIs share: routes, operations, values and errors."""
+"""The HTTP server, and what the APIs and pages on it share, such as signing a browser in."""

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 import attrs
 
+from sora.rest.routes import OPTIONS
 from sora.servers.http.exchange import HttpRequestData
-from sora.servers.http.routes import OPTIONS
 
 
 @attrs.frozen

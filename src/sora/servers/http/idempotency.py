@@ -10,10 +10,10 @@ from typing import Any, Final
 from twisted.logger import Logger
 
 from sora.core.errors import SoraError
+from sora.rest.operation import Operation
+from sora.rest.problem import RequestProblem
 from sora.servers.http.exchange import HttpAnswer, HttpRequestData
-from sora.servers.http.operation import Operation
 from sora.servers.http.operation_runner import make_problem_answer
-from sora.servers.http.problem import RequestProblem
 from sora.storage.interfaces.api_keys import ApiCall, ApiKeyStore, EarlierCall, RepeatableCall
 
 RECORDED_PATH_MAX: Final = 1_000

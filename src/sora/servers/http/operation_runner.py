@@ -11,11 +11,11 @@ from twisted.logger import Logger
 
 from sora import aio
 from sora.core.errors import SoraError, Temporary
-from sora.servers.http import problem
+from sora.rest import problem
+from sora.rest.json_values import to_json_value
+from sora.rest.operation import Operation, OperationReply, OperationRequest, parse_request
+from sora.rest.problem import RETRY_LATER, RequestProblem, make_error_problem
 from sora.servers.http.exchange import HttpAnswer, HttpRequestData
-from sora.servers.http.json_values import to_json_value
-from sora.servers.http.operation import Operation, OperationReply, OperationRequest, parse_request
-from sora.servers.http.problem import RETRY_LATER, RequestProblem, make_error_problem
 
 C = TypeVar("C")
 OPERATION_TIMEOUT: Final = 120.0

@@ -17,14 +17,15 @@ from sora.aio import Reactor
 from sora.core.errors import StorageFull
 from sora.core.limits import UPLOAD_PER_MINUTE_MIN
 from sora.net.listeners import find_peer_ip
+from sora.self_service.client_presence import ClientPresence
 from sora.servers.http.connection_limits import CountedHttpChannel, HangUpProtocol, HttpConnectionLimits
-from sora.servers.http.exchange import ClientPresence, HttpAnswer, HttpRequestData
-from sora.servers.http.memory import UNCOUNTED_MAX, HttpMemoryCounter
+from sora.servers.http.exchange import HttpAnswer, HttpRequestData
 from sora.servers.http.operation_runner import NO_ROOM_ANSWER
 from sora.servers.http.streams import BodyFlow, PeerTooSlow, UpgradedInput
 from sora.storage.requester import Requester, RequestUrgency, get_requester, set_client_requester, start_for
 from sora.storage.transfers.budget import MemoryClaim, MessageMemory
 from sora.storage.transfers.incoming import ARRIVING_PIECE_MIN, IncomingMessage
+from sora.storage.transfers.sending_memory import UNCOUNTED_MAX, HttpMemoryCounter
 
 IDLE_TIMEOUT: Final = 60.0
 """Seconds of silence until a connection is closed."""

@@ -37,12 +37,16 @@ from sora.protocols.jmap.arguments import write_moment
 from sora.protocols.jmap.errors import MethodError, RequestError
 from sora.protocols.jmap.json_text import join_pieces, write_json_pieces
 from sora.protocols.jmap.requests import JmapRequest, make_size_error, parse_request
+from sora.rest.operation import decode_uri_part
+from sora.rest.problem import CONTENT_TYPE, RequestProblem
+from sora.rest.routes import OPTIONS
+from sora.self_service.caller import AnonymousCaller, SignedInCaller, make_user
+from sora.self_service.client_presence import run_while_present
+from sora.servers.http.client_origin import identify_visitor
 from sora.servers.http.cors import CorsPolicy
-from sora.servers.http.exchange import HttpAnswer, HttpRequestData, run_while_present
-from sora.servers.http.operation import decode_uri_part
+from sora.servers.http.downloads import make_content_answer
+from sora.servers.http.exchange import HttpAnswer, HttpRequestData
 from sora.servers.http.operation_runner import OPERATION_TIMEOUT, check_body_kept, encode_json, make_error_answer
-from sora.servers.http.problem import CONTENT_TYPE, RequestProblem
-from sora.servers.http.routes import OPTIONS
 from sora.servers.http.server import RequestHandler
 from sora.servers.jmap.calls.blobs import choose_media_type, read_blob
 from sora.servers.jmap.calls.budget import SMALL_ANSWER_MAX
@@ -64,9 +68,6 @@ from sora.servers.jmap.session import (
     show_session,
 )
 from sora.servers.jmap.table import CAPABILITIES, METHODS
-from sora.servers.use_cases.caller import AnonymousCaller, SignedInCaller, make_user
-from sora.servers.use_cases.client_origin import identify_visitor
-from sora.servers.use_cases.downloads import make_content_answer
 from sora.storage.requester import set_client_requester
 from sora.storage.transfers.budget import MemoryClaim
 from sora.storage.transfers.outgoing import stream_answer

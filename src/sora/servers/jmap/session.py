@@ -13,6 +13,7 @@ from sora.protocols.jmap.blob_data import DIGESTS, SOURCES_MAX
 from sora.protocols.jmap.email_filters import KEYWORD_SORT_PROPERTIES, SORT_PROPERTIES
 from sora.protocols.jmap.limits import make_submission_capability
 from sora.protocols.jmap.object_ids import ObjectKind, write_id
+from sora.self_service.caller import SignedInCaller
 from sora.servers.http.exchange import HttpRequestData
 from sora.servers.jmap.blob_methods import REFERRING_TYPES
 from sora.servers.jmap.calls.context import (
@@ -32,7 +33,6 @@ from sora.servers.jmap.calls.context import (
     write_account_id,
 )
 from sora.servers.jmap.settings.sieve_scripts import describe_sieve
-from sora.servers.use_cases.caller import SignedInCaller
 
 SESSION_PATH: Final = "/.well-known/jmap"
 API_PATH: Final = "/jmap/api"

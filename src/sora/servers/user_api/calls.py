@@ -10,15 +10,15 @@ from twisted.logger import Logger
 
 from sora.auth.networks import Network
 from sora.core.errors import AuthenticationFailed
+from sora.rest.operation import Operation
+from sora.rest.problem import RequestProblem
+from sora.rest.routes import OperationRoutes
+from sora.self_service.caller import SignedInCaller, UserServices, make_user
+from sora.servers.http.client_origin import find_client_address, identify_visitor, read_bearer_token
 from sora.servers.http.cors import CorsPolicy
 from sora.servers.http.exchange import HttpAnswer, HttpRequestData
 from sora.servers.http.idempotency import find_repeatable, make_call_record, run_recorded
-from sora.servers.http.operation import Operation
 from sora.servers.http.operation_runner import make_error_answer, parse_call, run_operation
-from sora.servers.http.problem import RequestProblem
-from sora.servers.http.routes import OperationRoutes
-from sora.servers.use_cases.caller import SignedInCaller, UserServices, make_user
-from sora.servers.use_cases.client_origin import find_client_address, identify_visitor, read_bearer_token
 from sora.storage.requester import set_client_requester
 
 BASE: Final = "/user/v1"

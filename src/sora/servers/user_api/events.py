@@ -19,13 +19,13 @@ from sora.core.compact_numbers import decode_numbers, encode_numbers
 from sora.core.errors import AuthenticationFailed, NoSuchMailbox, SoraError
 from sora.core.events import FeedLost, MailboxChanged, get_account_feed_id
 from sora.core.ids import MailboxId, ModSeq
+from sora.rest.json_values import to_json_value
+from sora.rest.operation import OperationList, OperationRequest, query
+from sora.rest.value_kinds import text
+from sora.self_service.caller import SignedInCaller
+from sora.servers.http.change_stream import FeedSubscriptions, FollowingClient
 from sora.servers.http.exchange import HttpAnswer
-from sora.servers.http.json_values import to_json_value
-from sora.servers.http.operation import OperationList, OperationRequest, query
 from sora.servers.http.operation_runner import encode_json
-from sora.servers.http.value_kinds import text
-from sora.servers.use_cases.caller import SignedInCaller
-from sora.servers.use_cases.change_stream import FeedSubscriptions, FollowingClient
 from sora.storage.interfaces.recovery import format_expunged_id
 
 OPERATIONS = OperationList()

@@ -10,10 +10,10 @@ from sora.aio import Reactor
 from sora.core.ids import AccountId
 from sora.core.readiness import HTTP_FIELD
 from sora.observe import metrics
+from sora.self_service.caller import UserServices
 from sora.servers.http.connection_limits import HttpConnectionLimits
 from sora.servers.http.exchange import HttpAnswer, HttpRequestData
 from sora.servers.http.server import ApiFactory, HttpServerLimits, RequestHandler
-from sora.servers.use_cases.caller import UserServices
 from sora.storage.transfers.incoming import IncomingMessage
 
 METRICS_PROTOCOL: Final = "http"

@@ -6,12 +6,12 @@ import attrs
 
 from sora.core.errors import NoSuchScript
 from sora.mail.filtering.compiled_scripts import validate_script_name
-from sora.servers.http.forms import parse_parameters
-from sora.servers.http.json_values import make_answer
-from sora.servers.http.operation import NoParameters, OperationList, OperationRequest, body, path
-from sora.servers.http.value_kinds import BOOLEAN, text
-from sora.servers.use_cases.caller import SignedInCaller
-from sora.servers.use_cases.scripts import MEDIA_TYPE, SCRIPT_BODY_MAX, SCRIPT_NAME, CheckedScript, store_script
+from sora.rest.forms import parse_parameters
+from sora.rest.json_values import make_answer
+from sora.rest.operation import NoParameters, OperationList, OperationRequest, body, path
+from sora.rest.value_kinds import BOOLEAN, text
+from sora.self_service.caller import SignedInCaller
+from sora.self_service.scripts import MEDIA_TYPE, SCRIPT_BODY_MAX, SCRIPT_NAME, CheckedScript, store_script
 from sora.storage.interfaces.scripts import ScriptRow
 
 OPERATIONS = OperationList()

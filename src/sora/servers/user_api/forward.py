@@ -2,11 +2,11 @@
 
 import attrs
 
-from sora.servers.http.forward_targets import FORWARD_TARGETS
-from sora.servers.http.operation import NoParameters, OperationList, body
-from sora.servers.http.value_kinds import BOOLEAN
-from sora.servers.use_cases.caller import SignedInCaller
-from sora.servers.use_cases.forwards import OwnForward, read_own_forward, store_own_forward
+from sora.rest.operation import NoParameters, OperationList, body
+from sora.rest.value_kinds import BOOLEAN
+from sora.self_service.caller import SignedInCaller
+from sora.self_service.forward_targets import FORWARD_TARGETS
+from sora.self_service.forwards import OwnForward, read_own_forward, store_own_forward
 
 OPERATIONS = OperationList()
 

@@ -6,20 +6,20 @@ from typing import TYPE_CHECKING
 import attrs
 
 from sora.core.rights import format_rights
-from sora.servers.http.json_values import make_answer
-from sora.servers.http.operation import OperationList, body, path, query
-from sora.servers.http.value_kinds import BOOLEAN
-from sora.servers.use_cases.mailboxes import (
+from sora.rest.json_values import make_answer
+from sora.rest.operation import OperationList, body, path, query
+from sora.rest.value_kinds import BOOLEAN
+from sora.self_service.mailboxes import (
     MAILBOX_HELP,
     NewMailboxFields,
     create_and_subscribe,
     rename_and_find,
 )
-from sora.servers.use_cases.opened_mailboxes import NAME
+from sora.self_service.opened_mailboxes import NAME
 from sora.storage.interfaces.model import MailboxRow
 
 if TYPE_CHECKING:
-    from sora.servers.use_cases.caller import SignedInCaller
+    from sora.self_service.caller import SignedInCaller
 
 OPERATIONS = OperationList()
 

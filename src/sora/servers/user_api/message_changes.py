@@ -17,12 +17,12 @@ from sora.core.rights import get_settable_flags
 from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name
 from sora.mail.mailbox.sharing import DENIED_TEXT
 from sora.mail.storing.append import NewMail
-from sora.servers.http.operation import OperationList, body, path, query, raw_body
-from sora.servers.http.problem import InvalidValue, make_value_problem
-from sora.servers.http.value_kinds import BOOLEAN, DATE_TIME, list_of, text
-from sora.servers.use_cases.caller import SignedInCaller
-from sora.servers.use_cases.mailboxes import MAILBOX_HELP
-from sora.servers.use_cases.opened_mailboxes import (
+from sora.rest.operation import OperationList, body, path, query, raw_body
+from sora.rest.problem import InvalidValue, make_value_problem
+from sora.rest.value_kinds import BOOLEAN, DATE_TIME, list_of, text
+from sora.self_service.caller import SignedInCaller
+from sora.self_service.mailboxes import MAILBOX_HELP
+from sora.self_service.opened_mailboxes import (
     ID,
     IDS,
     MISSING_MESSAGE_TEXT,
@@ -32,7 +32,7 @@ from sora.servers.use_cases.opened_mailboxes import (
     open_mailbox_of,
     open_mailboxes_of,
 )
-from sora.servers.use_cases.summaries import Summary, read_summaries
+from sora.self_service.summaries import Summary, read_summaries
 from sora.servers.user_api.messages import OneOwnMessage
 from sora.storage.interfaces.model import FlagChange, MailboxByName
 from sora.storage.interfaces.recovery import format_expunged_id

@@ -27,20 +27,20 @@ from sora.mime.shown_message import (
     list_shown_spans,
     show_message,
 )
-from sora.servers.http.exchange import HttpAnswer
-from sora.servers.http.operation import OperationList, path, query
-from sora.servers.http.problem import RequestProblem
-from sora.servers.http.value_kinds import BOOLEAN, text
-from sora.servers.use_cases.caller import SignedInCaller
-from sora.servers.use_cases.downloads import FILE_TYPE, make_content_answer
-from sora.servers.use_cases.opened_mailboxes import (
+from sora.rest.operation import OperationList, path, query
+from sora.rest.problem import RequestProblem
+from sora.rest.value_kinds import BOOLEAN, text
+from sora.self_service.caller import SignedInCaller
+from sora.self_service.opened_mailboxes import (
     ID,
     MISSING_MESSAGE_TEXT,
     MessageId,
     NamedOpenMailbox,
     open_mailbox_of,
 )
-from sora.servers.use_cases.summaries import Summary, read_summaries
+from sora.self_service.summaries import Summary, read_summaries
+from sora.servers.http.downloads import FILE_TYPE, make_content_answer
+from sora.servers.http.exchange import HttpAnswer
 from sora.storage.transfers.budget import reserve_memory
 
 OPERATIONS = OperationList()

@@ -4,11 +4,11 @@ from http import HTTPStatus
 
 import attrs
 
-from sora.servers.http.operation import NoParameters, OperationList, path
-from sora.servers.http.value_kinds import integer
-from sora.servers.use_cases import passwords
-from sora.servers.use_cases.caller import SignedInCaller
-from sora.servers.use_cases.passwords import (
+from sora.rest.operation import NoParameters, OperationList, path
+from sora.rest.value_kinds import integer
+from sora.self_service import passwords
+from sora.self_service.caller import SignedInCaller
+from sora.self_service.passwords import (
     AddAppPassword,
     ChangePassword,
     Credentials,

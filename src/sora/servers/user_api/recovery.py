@@ -2,10 +2,10 @@
 
 import attrs
 
-from sora.servers.http.operation import NoParameters, OperationList, RequiredMembers, query
-from sora.servers.http.value_kinds import integer
-from sora.servers.use_cases.caller import SignedInCaller
-from sora.servers.use_cases.recovery import (
+from sora.rest.operation import NoParameters, OperationList, RequiredMembers, query
+from sora.rest.value_kinds import integer
+from sora.self_service.caller import SignedInCaller
+from sora.self_service.recovery import (
     ChooseDeleted,
     ChooseDeletedMailbox,
     DeletedMailboxes,
@@ -19,7 +19,7 @@ from sora.servers.use_cases.recovery import (
     restore_deleted_mailbox,
     restore_deleted_messages,
 )
-from sora.servers.use_cases.search import PAGE_SIZE_MAX
+from sora.self_service.search import PAGE_SIZE_MAX
 from sora.storage.interfaces.recovery import ExpungedChoice
 
 OPERATIONS = OperationList()

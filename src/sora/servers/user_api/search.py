@@ -1,10 +1,10 @@
 """Operations that list and search messages."""
 
-from sora.servers.http.exchange import run_while_present
-from sora.servers.http.operation import OperationList
-from sora.servers.use_cases import search
-from sora.servers.use_cases.caller import SignedInCaller
-from sora.servers.use_cases.search import FindMessages, Messages, SearchFields
+from sora.rest.operation import OperationList
+from sora.self_service import search
+from sora.self_service.caller import SignedInCaller
+from sora.self_service.client_presence import run_while_present
+from sora.self_service.search import FindMessages, Messages, SearchFields
 
 OPERATIONS = OperationList()
 

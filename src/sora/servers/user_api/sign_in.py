@@ -7,10 +7,10 @@ import attrs
 from sora.auth.sessions import TOKEN_MAX, IssuedToken
 from sora.core.errors import AuthenticationFailed
 from sora.core.limits import PASSWORD_MAX
-from sora.servers.http.operation import NoParameters, OperationList, body, path
-from sora.servers.http.value_kinds import text
-from sora.servers.use_cases.caller import AnonymousCaller, SignedInCaller
-from sora.servers.use_cases.sign_ins import end_sign_in, open_session
+from sora.rest.operation import NoParameters, OperationList, body, path
+from sora.rest.value_kinds import text
+from sora.self_service.caller import AnonymousCaller, SignedInCaller
+from sora.servers.http.sign_ins import end_sign_in, open_session
 
 OPERATIONS = OperationList()
 

@@ -4,9 +4,9 @@ import json
 from functools import cache
 from typing import Final
 
-from sora.servers.http.openapi import make_document
-from sora.servers.http.operation import NoParameters, OperationList
-from sora.servers.use_cases.caller import AnonymousCaller
+from sora.rest.openapi import make_document
+from sora.rest.operation import NoParameters, OperationList
+from sora.self_service.caller import AnonymousCaller
 from sora.servers.user_api import (
     events,
     filters,

@@ -9,11 +9,11 @@ from typing import Any
 import attrs
 
 from sora.mime.text import html_to_lines
-from sora.servers.http.operation import NoParameters, OperationList, body
-from sora.servers.http.problem import InvalidValue, make_value_problem
-from sora.servers.http.value_kinds import BOOLEAN, DATE_TIME, integer, nullable, text
-from sora.servers.use_cases.caller import SignedInCaller
-from sora.servers.use_cases.vacation import HTML_MAX, SUBJECT_MAX, TEXT_MAX, store_vacation
+from sora.rest.operation import NoParameters, OperationList, body
+from sora.rest.problem import InvalidValue, make_value_problem
+from sora.rest.value_kinds import BOOLEAN, DATE_TIME, integer, nullable, text
+from sora.self_service.caller import SignedInCaller
+from sora.self_service.vacation import HTML_MAX, SUBJECT_MAX, TEXT_MAX, store_vacation
 from sora.storage.interfaces.vacations import VacationRow
 
 OPERATIONS = OperationList()

@@ -18,9 +18,9 @@ from typing import Final
 import attrs
 
 from sora.core.errors import ConfigurationInvalid
+from sora.rest.operation import decode_uri_part
 from sora.servers.http.appearance import PICTURE_POLICY, PageAppearance
 from sora.servers.http.exchange import HttpAnswer, HttpRequestData
-from sora.servers.http.operation import decode_uri_part
 from sora.servers.webmail.joining import JOINED_STYLES, join_modules, join_styles, join_texts
 
 OWN_FOLDER: Final = Path(str(files("sora").joinpath("webmail")))

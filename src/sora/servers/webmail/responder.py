@@ -19,16 +19,16 @@ from sora.core.bounded_cache import BoundedCache
 from sora.core.ids import AccountId
 from sora.protocols.jmap.object_ids import ObjectKind, write_id
 from sora.relay.list_unsubscriber import ListUnsubscriber, UnsubscribingFailed, find_one_click_url
+from sora.rest.problem import RequestProblem
+from sora.self_service.caller import AnonymousCaller, UserServices
+from sora.servers.http.browser_sign_in import BrowserSignIn
+from sora.servers.http.client_origin import identify_visitor, read_bearer_token
 from sora.servers.http.exchange import HttpAnswer, HttpRequestData
 from sora.servers.http.operation_runner import encode_json, make_error_answer
-from sora.servers.http.problem import RequestProblem
+from sora.servers.http.page_requests import PageCall, check_body_size, is_same_origin
 from sora.servers.http.server import RequestHandler
 from sora.servers.jmap.calls.context import CORE, MAIL
 from sora.servers.jmap.session import API_PATH, UPLOAD_PATH
-from sora.servers.use_cases.browser_sign_in import BrowserSignIn
-from sora.servers.use_cases.caller import AnonymousCaller, UserServices
-from sora.servers.use_cases.client_origin import identify_visitor, read_bearer_token
-from sora.servers.use_cases.page_requests import PageCall, check_body_size, is_same_origin
 from sora.servers.webmail.files import WebmailFiles, accepts_gzip
 
 SIGN_IN_PATH: Final = "/webmail/session"

@@ -15,6 +15,7 @@ from twisted.python.failure import Failure
 from twisted.trial import unittest
 
 from sora.administration.caller import ApiServices, ConfiguredServer, EnabledFeatures
+from sora.administration.operations.table import OPERATIONS
 from sora.auth.api_key import hash_key
 from sora.auth.networks import LOOPBACK
 from sora.auth.new_password import PasswordHasher
@@ -28,7 +29,6 @@ from sora.mail.mailbox.shared_store import NamespacedStore
 from sora.mail.storing.append import Appender, DescribedBody
 from sora.recovery.backup.loss_estimate import BackupSetup
 from sora.servers.admin_api.calls import WRONG_KEY_DELAY, ApiCallerLookup, ApiCallHandler
-from sora.servers.admin_api.table import OPERATIONS
 from sora.servers.http.connection_limits import HttpConnectionLimits
 from sora.servers.http.server import ApiFactory
 from sora.storage.interfaces.api_keys import ApiKeyAccess, NewApiKey

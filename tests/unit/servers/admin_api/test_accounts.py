@@ -4,9 +4,9 @@ from datetime import UTC, datetime, timedelta
 
 from twisted.internet.defer import succeed
 
+from sora.administration.operations.health import Component
 from sora.auth.new_password import PasswordHasher
 from sora.protocols.sasl.passwords import verify_password
-from sora.servers.admin_api.health import Component
 from sora.storage.interfaces.accounts import LoginAccount
 from sora.storage.interfaces.backups import BackupRecord
 from sora.storage.interfaces.certificates import CertificateRow

@@ -2,11 +2,11 @@
 
 from typing import Any
 
+from sora.administration.operations.table import OPERATIONS
 from sora.core.errors import AuthenticationFailed
+from sora.rest.operation import find_values
 from sora.servers.admin_api.calls import ApiCallerLookup, ApiCallHandler
-from sora.servers.admin_api.table import OPERATIONS
 from sora.servers.http.exchange import HttpRequestData
-from sora.servers.http.operation import find_values
 from sora.storage.interfaces.administrators import AdministratorRow
 from tests.unit.servers.admin_api import test_tenants
 from tests.unit.servers.admin_api.api_case import KEY, ApiTestCase, HttpResponse

@@ -13,12 +13,12 @@ from sora.administration.caller import AdministrationCaller
 from sora.auth.api_key import hash_key
 from sora.auth.networks import LOOPBACK
 from sora.core.errors import Busy
+from sora.rest.operation import UNKNOWN_MAX, Operation, query
+from sora.rest.value_kinds import integer
 from sora.servers.admin_api.calls import ApiCallerLookup
 from sora.servers.http.connection_limits import HttpConnectionLimits
-from sora.servers.http.operation import UNKNOWN_MAX, Operation, query
 from sora.servers.http.operation_runner import OPERATION_TIMEOUT
 from sora.servers.http.server import IDLE_TIMEOUT, RECEIVE_TIMEOUT
-from sora.servers.http.value_kinds import integer
 from sora.storage.interfaces.api_keys import ApiKeyAccess, NewApiKey
 from tests.unit.servers.admin_api.api_case import KEY, ApiTestCase, parse_responses
 

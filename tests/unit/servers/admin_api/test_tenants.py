@@ -4,14 +4,14 @@ import json
 from datetime import UTC, datetime
 from typing import Any
 
-from sora.servers.admin_api.domain_limits import (
+from sora.administration.domain_limits import (
     ACCOUNT_PARAMETERS,
     DOMAIN_PARAMETERS,
     GROUP_PARAMETERS,
     OTHER_ACCOUNT_PARAMETERS,
 )
-from sora.servers.admin_api.table import OPERATIONS
-from sora.servers.http.operation import Operation, ValuePlace, find_member_rules, find_values
+from sora.administration.operations.table import OPERATIONS
+from sora.rest.operation import Operation, ValuePlace, find_member_rules, find_values
 from sora.storage.interfaces.deliveries import Delivery, DeliveryFate
 from tests.contract.outbox import outgoing
 from tests.unit.servers.admin_api.api_case import ApiTestCase

@@ -6,7 +6,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.protocol import connectionDone
 from twisted.trial.unittest import SynchronousTestCase
 
-from sora.servers.http.exchange import ClientPresence, run_while_present
+from sora.self_service.client_presence import ClientPresence, run_while_present
 from sora.servers.webmail.responder import SIGN_IN_PATH
 from tests.unit.servers.admin_api.api_case import request
 from tests.unit.servers.user_api.user_api_case import ANN, PASSWORD

@@ -4,8 +4,8 @@ import contextlib
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from sora.servers.http.forms import parse_form
-from sora.servers.http.problem import RequestProblem
+from sora.rest.forms import parse_form
+from sora.rest.problem import RequestProblem
 from tests.cost.growth import measure_growth
 from tests.cost.hostile_text import HostileText
 

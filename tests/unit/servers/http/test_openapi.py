@@ -5,8 +5,8 @@ from typing import Any, get_args, get_type_hints
 
 import attrs
 
-from sora.servers.admin_api.table import OPERATIONS
-from sora.servers.http.operation import Operation
+from sora.administration.operations.table import OPERATIONS
+from sora.rest.operation import Operation
 from sora.servers.user_api.table import OPERATIONS as USER_OPERATIONS
 from tests.unit.servers.admin_api.api_case import ApiTestCase
 from tests.unit.servers.user_api.user_api_case import UserApiTestCase

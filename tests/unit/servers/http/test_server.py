@@ -9,8 +9,8 @@ from twisted.python.failure import Failure
 
 from sora.core.errors import DatabaseUnavailable
 from sora.core.limits import UPLOAD_PER_MINUTE_MIN
-from sora.servers.http.memory import UNCOUNTED_MAX
 from sora.servers.http.server import RECEIVE_TIMEOUT, HttpServerLimits
+from sora.storage.transfers.sending_memory import UNCOUNTED_MAX
 from sora.storage.transfers.spool import SpoolFile
 from tests.unit.servers.admin_api.api_case import KEY, ApiTestCase, parse_responses
 from tests.unit.servers.user_api.user_api_case import BOB, UserApiTestCase

@@ -12,7 +12,7 @@ from sora.auth.sessions import REQUEST_SESSION, TokenHolder
 from sora.auth.tokens import TokenRefused
 from sora.core.errors import AuthenticationFailed
 from sora.core.ids import AccountId
-from sora.servers.use_cases.caller import SignedInCaller
+from sora.self_service.caller import SignedInCaller
 
 
 def confirm_sign_in(token: str, credential: int | None) -> "Deferred[None]":

@@ -11,9 +11,9 @@ from wsproto.events import CloseConnection, TextMessage
 from sora.auth.networks import LOOPBACK
 from sora.protocols.jmap.arguments import write_moment
 from sora.protocols.jmap.limits import JmapLimits
+from sora.servers.http.client_origin import identify_visitor
 from sora.servers.http.exchange import HttpRequestData
 from sora.servers.jmap.push.account_states import SIGN_IN_CHECK_INTERVAL
-from sora.servers.use_cases.client_origin import identify_visitor
 from tests.unit.servers.admin_api.api_case import parse_responses, request
 from tests.unit.servers.jmap.jmap_case import CORE, JmapTestCase, basic
 from tests.unit.servers.jmap.push.test_websocket import WebSocketClient

@@ -3,7 +3,7 @@
 from typing import Any
 from urllib.parse import quote
 
-from sora.servers.http.operation import Operation, ValuePlace, find_values
+from sora.rest.operation import Operation, ValuePlace, find_values
 from sora.servers.user_api.table import OPERATIONS
 from tests.unit.servers.admin_api.api_case import parse_responses, request
 from tests.unit.servers.admin_api.test_tenants import make_value

@@ -35,15 +35,15 @@ from sora.mail.searching.searcher import Searcher
 from sora.mail.selected.mailbox_state_cache import MailboxStateCache
 from sora.mail.selected.message_changer import MessageChanger
 from sora.mail.storing.append import Appender
+from sora.self_service.caller import UserServices
 from sora.servers.http.connection_limits import HttpConnectionLimits
-from sora.servers.http.memory import SendingMemory
-from sora.servers.use_cases.caller import UserServices
 from sora.servers.user_api.calls import UserApiCallHandler
 from sora.servers.user_api.factory import UserApi, UserApiFactory
 from sora.servers.user_api.table import OPERATIONS
 from sora.sieve.compile import EXTENSIONS
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.transfers.budget import MessageMemory
+from sora.storage.transfers.sending_memory import SendingMemory
 from tests.blocking_store import BlockingStore
 from tests.memory_objects import MemoryObjects
 from tests.uncached_reader import UncachedBodyReader

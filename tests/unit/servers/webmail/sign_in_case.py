@@ -6,10 +6,10 @@ from typing import Any, Final
 
 from sora.auth.networks import LOOPBACK
 from sora.auth.second_factors import SecondFactors
+from sora.servers.http.browser_sign_in import BrowserSignIn
 from sora.servers.http.connection_limits import HttpConnectionLimits
-from sora.servers.use_cases.browser_sign_in import BrowserSignIn
-from sora.servers.use_cases.factor_calls import FactorCalls
-from sora.servers.use_cases.page_requests import PageCookie
+from sora.servers.http.factor_calls import FactorCalls
+from sora.servers.http.page_requests import PageCookie
 from sora.servers.user_api.factory import UserApi, UserApiFactory
 from sora.servers.webmail.responder import COOKIE, SIGN_IN_PATH, WebmailResponder, admit_to_webmail
 from tests.unit.servers.admin_api.api_case import HttpResponse

@@ -12,7 +12,7 @@ from sora.auth.single_sign_on import SingleSignOn
 from sora.auth.throttle import ThrottleRules
 from sora.config.oauth import SingleSignOnSection
 from sora.config.secret import Secret
-from sora.servers.use_cases.page_requests import PageCookie
+from sora.servers.http.page_requests import PageCookie
 from sora.storage.interfaces.accounts import AccountStatus
 from tests.unit.auth.issuer import AUDIENCE, ISSUER, Issuer
 from tests.unit.servers.user_api.user_api_case import ANN, BOB

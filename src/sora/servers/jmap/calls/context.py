@@ -30,10 +30,10 @@ from sora.protocols.jmap.limits import JmapLimits
 from sora.protocols.jmap.object_ids import ObjectKind, parse_id, write_id
 from sora.protocols.jmap.requests import MethodCall
 from sora.protocols.jmap.web_push import ApplicationServerKey, PushDestinations
-from sora.servers.http.exchange import ClientPresence
+from sora.self_service.caller import SignedInCaller, UserServices
+from sora.self_service.client_presence import ClientPresence
 from sora.servers.jmap.calls.budget import AccountTurns, RequestBudget
 from sora.servers.jmap.calls.kept_queries import KeptQueries
-from sora.servers.use_cases.caller import SignedInCaller, UserServices
 from sora.storage.interfaces.blobs import UploadedBlob
 from sora.storage.interfaces.contacts import ContactStore
 from sora.storage.interfaces.departures import Departures

@@ -8,7 +8,7 @@ from sora.core import errors
 from sora.mail.emails.mailbox_editor import MailboxNotEmpty
 from sora.mail.filtering.compiled_scripts import ScriptNameInvalid
 from sora.protocols.jmap.errors import MethodError, SetError, invalid_properties
-from sora.servers.http.problem import RequestProblem
+from sora.rest.problem import RequestProblem
 from sora.servers.jmap.calls.budget import BudgetUsedUp
 from sora.sieve.parse import ScriptInvalid
 

@@ -25,6 +25,7 @@ from sora.protocols.jmap.object_ids import (
     write_id,
     write_message_blob_id,
 )
+from sora.self_service.recovery import IDS_MAX, limit_to_grace_period
 from sora.servers.jmap.calls.context import ACCOUNT, JmapContext, JmapMethod
 from sora.servers.jmap.calls.objects import (
     GetObjects,
@@ -36,7 +37,6 @@ from sora.servers.jmap.calls.objects import (
     write_state,
 )
 from sora.servers.jmap.mailbox.mailboxes import find_mailbox
-from sora.servers.use_cases.recovery import IDS_MAX, limit_to_grace_period
 from sora.storage.interfaces.recovery import ExpungedChoice, ExpungedMessage, FormerMailbox
 
 EMAIL_PROPERTIES: Final = (

@@ -6,7 +6,7 @@ from sora.core.criteria import SearchCriteria
 from sora.core.flags import DELETED
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.mailbox_view import MailboxView
-from sora.servers.http.exchange import run_while_present
+from sora.self_service.client_presence import run_while_present
 from sora.servers.jmap.calls.context import JmapContext
 
 

@@ -23,12 +23,12 @@ from sora.mail.emails.account_view import AccountView
 from sora.mail.mailbox.sharing import SharedAccount
 from sora.protocols.jmap.state_changes import States, choose_types, find_changed_states, write_delivery_state
 from sora.protocols.jmap.states import write_mailbox_state
+from sora.servers.http.change_stream import FeedSubscriptions, FollowingClient
 from sora.servers.jmap.calls.context import JmapContext, JmapServices, write_account_id
 from sora.servers.jmap.calls.objects import write_state
 from sora.servers.jmap.mailbox.mailboxes import make_known_mailboxes
 from sora.servers.jmap.settings.quotas import PresentQuotas, read_quotas
 from sora.servers.jmap.table import OBJECT_TYPES
-from sora.servers.use_cases.change_stream import FeedSubscriptions, FollowingClient
 
 GATHER_TIME: Final = 0.05
 """Seconds between two readings of the states, so that changes at nearly the same time are reported together."""

@@ -10,9 +10,9 @@ import attrs
 
 from sora.core.errors import SoraError
 from sora.protocols.jmap.state_changes import States, group_states
+from sora.rest.problem import RequestProblem
 from sora.servers.http.exchange import HttpAnswer
 from sora.servers.http.operation_runner import encode_json
-from sora.servers.http.problem import RequestProblem
 from sora.servers.jmap.push.account_states import StateListener
 
 PING_MIN: Final = 10

@@ -20,12 +20,12 @@ from sora.protocols.jmap.requests import JmapRequest, make_size_error
 from sora.protocols.jmap.state_changes import group_states
 from sora.protocols.jmap.websocket_messages import PushChoice, make_error, make_response_head, parse_message
 from sora.protocols.wire.websocket import VERSION, InvalidKey, WebSocketFrames, make_accept_value
+from sora.rest.problem import RequestProblem
 from sora.servers.http.exchange import HttpRequestData, UpgradedConnection
-from sora.servers.http.memory import UNCOUNTED_MAX
 from sora.servers.http.operation_runner import encode_json, make_error_answer
-from sora.servers.http.problem import RequestProblem
 from sora.servers.jmap.calls.context import JmapServices
 from sora.servers.jmap.push.account_states import StateListener
+from sora.storage.transfers.sending_memory import UNCOUNTED_MAX
 
 SUBPROTOCOL: Final = "jmap"
 PING_INTERVAL: Final = 25.0

@@ -10,13 +10,9 @@ import attrs
 from sora.protocols.jmap.arguments import argument, read_boolean, read_id, read_string, write_moment
 from sora.protocols.jmap.errors import invalid_arguments
 from sora.protocols.jmap.object_ids import ObjectKind, parse_id, write_id
-from sora.servers.http.operation import OperationRequest, parse_request
-from sora.servers.http.problem import RequestProblem
-from sora.servers.jmap.calls.context import ACCOUNT, JmapContext, JmapMethod
-from sora.servers.jmap.calls.error_mapping import make_refused_set_error, translate_problem
-from sora.servers.jmap.calls.objects import SetObjects
-from sora.servers.jmap.object_types import JsonObject, ObjectSetter, ObjectType
-from sora.servers.use_cases.passwords import (
+from sora.rest.operation import OperationRequest, parse_request
+from sora.rest.problem import RequestProblem
+from sora.self_service.passwords import (
     AddAppPassword,
     ChangePassword,
     add_app_password,
@@ -24,7 +20,11 @@ from sora.servers.use_cases.passwords import (
     list_app_passwords,
     revoke_app_password,
 )
-from sora.servers.use_cases.sign_ins import check_may_end_others, end_sign_in
+from sora.servers.http.sign_ins import check_may_end_others, end_sign_in
+from sora.servers.jmap.calls.context import ACCOUNT, JmapContext, JmapMethod
+from sora.servers.jmap.calls.error_mapping import make_refused_set_error, translate_problem
+from sora.servers.jmap.calls.objects import SetObjects
+from sora.servers.jmap.object_types import JsonObject, ObjectSetter, ObjectType
 from sora.storage.interfaces.credentials import CredentialRow
 from sora.storage.interfaces.sessions import SessionRow
 

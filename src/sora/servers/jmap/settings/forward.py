@@ -9,9 +9,9 @@ from sora.core.limits import FORWARD_TARGETS_CEILING
 from sora.mail.delivery.forwards import parse_target
 from sora.protocols.jmap.arguments import argument, read_boolean, read_id, read_strings
 from sora.protocols.jmap.errors import invalid_arguments
+from sora.self_service.forwards import OwnForward, read_own_forward, store_own_forward
 from sora.servers.jmap.calls.context import ACCOUNT, JmapContext, JmapMethod
 from sora.servers.jmap.object_types import JsonObject
-from sora.servers.use_cases.forwards import OwnForward, read_own_forward, store_own_forward
 
 
 @attrs.frozen

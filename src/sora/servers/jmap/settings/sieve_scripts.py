@@ -12,13 +12,13 @@ from sora.mail.filtering.compiled_scripts import NAME_MAX, validate_script_name
 from sora.protocols.jmap.arguments import argument, read_boolean, read_id, read_reference, read_string
 from sora.protocols.jmap.errors import SetError, invalid_properties
 from sora.protocols.jmap.object_ids import ObjectKind, write_id, write_script_blob_id
+from sora.self_service.caller import SignedInCaller
 from sora.servers.jmap.calls.blobs import read_blob
 from sora.servers.jmap.calls.context import SIEVE, JmapContext, JmapMethod
 from sora.servers.jmap.calls.error_mapping import make_set_error
 from sora.servers.jmap.calls.objects import SetObjects
 from sora.servers.jmap.object_queries import QueriedObjectType
 from sora.servers.jmap.object_types import JsonObject, ObjectSetter
-from sora.servers.use_cases.caller import SignedInCaller
 from sora.sieve.parse import ScriptInvalid
 from sora.storage.interfaces.scripts import ScriptRow
 

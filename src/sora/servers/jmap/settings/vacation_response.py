@@ -8,11 +8,11 @@ import attrs
 
 from sora.protocols.jmap.arguments import read_moment, write_moment
 from sora.protocols.jmap.errors import SetError, invalid_properties
-from sora.servers.http.problem import RequestProblem
+from sora.rest.problem import RequestProblem
+from sora.self_service.vacation import HTML_MAX, SUBJECT_MAX, TEXT_MAX, store_vacation
 from sora.servers.jmap.calls.context import VACATION, JmapContext
 from sora.servers.jmap.calls.error_mapping import make_refused_set_error
 from sora.servers.jmap.object_types import JsonObject, ObjectType
-from sora.servers.use_cases.vacation import HTML_MAX, SUBJECT_MAX, TEXT_MAX, store_vacation
 from sora.storage.interfaces.vacations import VacationRow
 
 _ID: Final = "singleton"

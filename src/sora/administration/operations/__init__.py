@@ -1,0 +1,1 @@
+"""The operations of administration. `table` lists all of them."""

@@ -1,0 +1,29 @@
+"""The operation that ends a domain."""
+
+import attrs
+
+from sora.administration.caller import AdministrationCaller
+from sora.administration.domains import (
+    remove_domain,
+)
+from sora.administration.operations.quotas import OneDomain
+from sora.rest.operation import OperationList
+
+OPERATIONS = OperationList()
+NEW_DOMAIN_HELP = "Whether an address may be the first of its domain, which is then served here."
+
+
+@attrs.frozen
+class RetiredDomain:
+    """What was removed of a domain."""
+
+    removed: tuple[str, ...]
+
+
+@OPERATIONS.add("DELETE", "/domains/{domain}", in_domain=False)
+async def retire_domain(caller: AdministrationCaller, command: OneDomain) -> RetiredDomain:
+    """Remove what remains of a domain without accounts: its shared mailboxes, groups, links, aliases and rights.
+
+    So nothing passes between its former owner and the next one.
+    """
+    return RetiredDomain(await remove_domain(caller, command.domain))

@@ -1,0 +1,270 @@
+"""Operations on the mailboxes of accounts and on their access control lists (RFC 4314)."""
+
+# ruff: noqa: RUF009  the calls declare attrs fields
+
+from http import HTTPStatus
+
+import attrs
+
+from sora.administration.caller import AdministrationCaller
+from sora.administration.parameters import ADDRESS, ADDRESS_PATTERN, OneAccount, make_address_parser
+from sora.core.ids import AccountId, MailboxId
+from sora.core.rights import LETTERS, NO_RIGHTS, RIGHT_WORDS, Rights, RightsEdit, format_rights, parse_right_words
+from sora.rest.json_values import make_answer
+from sora.rest.operation import OperationList, body, path, query
+from sora.rest.value_kinds import BOOLEAN, text, without_length
+from sora.self_service.mailboxes import (
+    MAILBOX_NAME,
+    NewMailboxFields,
+    create_and_subscribe,
+    rename_and_find,
+)
+from sora.storage.interfaces.grants import ANYONE, parse_identifier
+from sora.storage.interfaces.model import MailboxRow
+
+OPERATIONS = OperationList()
+
+NAME = MAILBOX_NAME
+
+
+@attrs.frozen
+class Mailbox:
+    """A mailbox with its counters."""
+
+    name: str
+    special_use: str | None
+    subscribed: bool
+    messages: int
+    unseen: int
+    size: int
+    uid_validity: int
+    uid_next: int
+
+
+def make_mailbox_answer(row: MailboxRow) -> Mailbox:
+    return make_answer(Mailbox, row)
+
+
+@attrs.frozen
+class Mailboxes:
+    """All mailboxes of an account."""
+
+    mailboxes: tuple[Mailbox, ...]
+
+
+@OPERATIONS.add("GET", "/accounts/{email}/mailboxes")
+async def list_mailboxes(caller: AdministrationCaller, command: OneAccount) -> Mailboxes:
+    """List the mailboxes."""
+    row = await caller.find_account(command.email)
+    listing = await caller.services.mailboxes.list_mailboxes(row.id)
+    return Mailboxes(tuple(map(make_mailbox_answer, listing.mailboxes)))
+
+
+@attrs.frozen
+class CreateMailbox(NewMailboxFields):
+    email: str = path(ADDRESS, "Any address of the account.")
+
+
+@OPERATIONS.add("POST", "/accounts/{email}/mailboxes", status=HTTPStatus.CREATED)
+async def create_mailbox(caller: AdministrationCaller, command: CreateMailbox) -> Mailbox:
+    """Create a mailbox."""
+    row = await caller.find_account(command.email)
+    return make_mailbox_answer(await create_and_subscribe(caller.services.mailboxes, row.id, command))
+
+
+@attrs.frozen
+class OneMailbox(OneAccount):
+    mailbox: str = path(NAME, "The mailbox's name, in which `/` is written as `%2F`.")
+
+
+@attrs.frozen
+class RenameMailbox(OneMailbox):
+    name: str = body(NAME, "The new name.")
+
+
+@OPERATIONS.add("POST", "/accounts/{email}/mailboxes/{mailbox}/rename")
+async def rename_mailbox(caller: AdministrationCaller, command: RenameMailbox) -> Mailbox:
+    """Rename a mailbox with all mailboxes below it. INBOX stays, and its messages move."""
+    row = await caller.find_account(command.email)
+    renamed = await rename_and_find(caller.services.mailboxes, row.id, command.mailbox, command.name, caller.actor)
+    return make_mailbox_answer(renamed)
+
+
+@OPERATIONS.add("DELETE", "/accounts/{email}/mailboxes/{mailbox}")
+async def delete_mailbox(caller: AdministrationCaller, command: OneMailbox) -> None:
+    """Delete a mailbox with its messages."""
+    row = await caller.find_account(command.email)
+    await caller.services.mailboxes.delete(row.id, command.mailbox, caller.actor)
+
+
+async def _find_subscriber(caller: AdministrationCaller, command: OneMailbox) -> AccountId:
+    """Return the account. Raises `NoSuchMailbox` for a shared name that leads nowhere, which would have no effect."""
+    account = (await caller.find_account(command.email)).id
+    await caller.services.load_use_cases().namespaced_store.sharing.find_access(account, command.mailbox)
+    return account
+
+
+@OPERATIONS.add("POST", "/accounts/{email}/mailboxes/{mailbox}/subscribe")
+async def subscribe_mailbox(caller: AdministrationCaller, command: OneMailbox) -> None:
+    """Subscribe to a mailbox: mail clients show it."""
+    await caller.services.visible_mailboxes.subscribe(await _find_subscriber(caller, command), command.mailbox)
+
+
+@OPERATIONS.add("POST", "/accounts/{email}/mailboxes/{mailbox}/unsubscribe")
+async def unsubscribe_mailbox(caller: AdministrationCaller, command: OneMailbox) -> None:
+    """Unsubscribe from a mailbox: mail clients hide it."""
+    await caller.services.visible_mailboxes.unsubscribe(await _find_subscriber(caller, command), command.mailbox)
+
+
+# ------------------------------------------------------------ access control lists
+
+IDENTIFIER = without_length(
+    text(
+        1,
+        600,
+        check=make_address_parser(parse_identifier),
+        anyOf=[{"const": ANYONE}, {"pattern": ADDRESS_PATTERN}],
+        examples=["bob@example.org", "$sales@example.org", ANYONE],
+    )
+)
+RIGHTS = text(
+    1,
+    100,
+    check=parse_right_words,
+    anyOf=[{"enum": list(RIGHT_WORDS)}, {"pattern": f"^{'?'.join(LETTERS)}?$"}],
+    examples=["lrs"],
+)
+
+
+@attrs.frozen
+class Entry:
+    """The rights of a user or group in a mailbox."""
+
+    identifier: str
+    rights: str
+    negative: bool
+
+
+@attrs.frozen
+class AccessList:
+    """The access control list of a mailbox, without the owner, who has all rights."""
+
+    entries: tuple[Entry, ...]
+
+
+async def _read_access_list(caller: AdministrationCaller, mailbox: MailboxId) -> AccessList:
+    entries = await caller.services.store.grants.read_acl_entries(mailbox)
+    return AccessList(
+        tuple(Entry(entry.identifier, format_rights(entry.grant.rights), entry.grant.negative) for entry in entries)
+    )
+
+
+async def _find_mailbox_id(caller: AdministrationCaller, email: str, name: str) -> MailboxId:
+    return (await caller.services.mailboxes.find((await caller.find_account(email)).id, name)).id
+
+
+@OPERATIONS.add("GET", "/accounts/{email}/mailboxes/{mailbox}/acl")
+async def get_acl(caller: AdministrationCaller, command: OneMailbox) -> AccessList:
+    """Show the access control list."""
+    return await _read_access_list(caller, await _find_mailbox_id(caller, command.email, command.mailbox))
+
+
+@attrs.frozen
+class Grant(OneMailbox):
+    identifier: str = path(IDENTIFIER, "An account of the domain, a group of it, or `anyone`.")
+    rights: Rights = body(RIGHTS, "Letters of RFC 4314, such as `lrs`, or a word such as `read`.")
+    negative: bool = body(BOOLEAN, "Deny these rights, even if other entries grant them.", False)
+
+
+@OPERATIONS.add("PUT", "/accounts/{email}/mailboxes/{mailbox}/acl/{identifier}")
+async def grant_rights(caller: AdministrationCaller, command: Grant) -> AccessList:
+    """Set the rights of a user or group."""
+    mailbox = await _find_mailbox_id(caller, command.email, command.mailbox)
+    grants = caller.services.store.grants
+    await grants.change_rights(
+        mailbox, command.identifier, RightsEdit.REPLACE, command.rights, negative=command.negative
+    )
+    return await _read_access_list(caller, mailbox)
+
+
+@attrs.frozen
+class Revoke(OneMailbox):
+    identifier: str = path(IDENTIFIER, "An account of the domain, a group of it, or `anyone`.")
+    negative: bool = query(BOOLEAN, "Remove the entry that denies rights.", False)
+
+
+@OPERATIONS.add("DELETE", "/accounts/{email}/mailboxes/{mailbox}/acl/{identifier}")
+async def revoke_rights(caller: AdministrationCaller, command: Revoke) -> AccessList:
+    """Remove a user or group from the access control list."""
+    mailbox = await _find_mailbox_id(caller, command.email, command.mailbox)
+    grants = caller.services.store.grants
+    await grants.change_rights(mailbox, command.identifier, RightsEdit.REPLACE, frozenset(), negative=command.negative)
+    return await _read_access_list(caller, mailbox)
+
+
+@attrs.frozen
+class Line:
+    """The rights of a user or group. A `-` before the name means that these rights are denied."""
+
+    identifier: str
+    rights: str
+
+
+@attrs.frozen
+class Acl:
+    """The access control list of a mailbox, without the owner, who has all rights."""
+
+    mailbox: str
+    owner: str
+    acls: tuple[Line, ...]
+
+
+@attrs.frozen
+class AskAcl:
+    owner: str = query(ADDRESS, "The owner's address.")
+    mailbox: str = query(NAME, "The mailbox's name.")
+
+
+@OPERATIONS.add("GET", "/mailboxes/acl")
+async def show_acl(caller: AdministrationCaller, command: AskAcl) -> Acl:
+    """Show the access control list."""
+    owner = await caller.find_account(command.owner)
+    mailbox = await caller.services.mailboxes.find(owner.id, command.mailbox)
+    lines = tuple(
+        Line("-" * entry.grant.negative + entry.identifier, format_rights(entry.grant.rights))
+        for entry in await caller.services.store.grants.read_acl_entries(mailbox.id)
+    )
+    return Acl(mailbox.name, owner.address, lines)
+
+
+@attrs.frozen
+class GrantAcl:
+    owner: str = body(ADDRESS, "The owner's address.")
+    mailbox: str = body(NAME, "The mailbox's name.")
+    identifier: str = body(IDENTIFIER, "An account of the domain, a group of it, or `anyone`.")
+    rights: Rights = body(RIGHTS, "Letters of RFC 4314, such as `lrs`, or a word such as `read`.")
+
+
+@OPERATIONS.add("POST", "/mailboxes/acl/grant")
+async def grant_acl(caller: AdministrationCaller, command: GrantAcl) -> Acl:
+    """Set the rights of a user or group."""
+    owner = await caller.find_account(command.owner)
+    mailbox = await caller.services.mailboxes.find(owner.id, command.mailbox)
+    await caller.services.store.grants.change_rights(
+        mailbox.id, command.identifier, RightsEdit.REPLACE, command.rights, negative=False
+    )
+    return await show_acl(caller, AskAcl(owner=command.owner, mailbox=command.mailbox))
+
+
+@attrs.frozen
+class RevokeAcl:
+    owner: str = body(ADDRESS, "The owner's address.")
+    mailbox: str = body(NAME, "The mailbox's name.")
+    identifier: str = body(IDENTIFIER, "An account of the domain, a group of it, or `anyone`.")
+
+
+@OPERATIONS.add("POST", "/mailboxes/acl/revoke")
+async def revoke_acl(caller: AdministrationCaller, command: RevokeAcl) -> Acl:
+    """Remove a user or group from the access control list."""
+    nothing = GrantAcl(owner=command.owner, mailbox=command.mailbox, identifier=command.identifier, rights=NO_RIGHTS)
+    return await grant_acl(caller, nothing)

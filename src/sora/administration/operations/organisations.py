@@ -1,0 +1,112 @@
+"""Operations on organisations: their state, and the limits that the provider sets for them."""
+
+# ruff: noqa: RUF009  the calls declare attrs fields
+
+from typing import Final
+
+import attrs
+
+from sora.administration.caller import AdministrationCaller
+from sora.administration.cells import list_domain_services
+from sora.administration.operations.quotas import OneDomain, Same
+from sora.administration.organisations import change_terms, find_organisation
+from sora.administration.parameters import page_size
+from sora.core.errors import NoSuchAccount
+from sora.core.organisation_states import OrganisationState
+from sora.rest.json_values import make_answer
+from sora.rest.operation import OperationList, body, query
+from sora.rest.value_kinds import BOOLEAN, choice, integer, nullable, text
+from sora.storage.interfaces.domains import AccountCounts, OrganisationRow
+
+OPERATIONS = OperationList()
+
+
+def _check_contact(contact: str) -> str:
+    if not (contact.isascii() and contact.isprintable()):
+        raise ValueError("may have only printable ASCII, because mail protocols show it")
+    return contact.strip()
+
+
+_CONTACT: Final = text(0, 200, check=_check_contact, pattern="^[ -~]*$", examples=["billing@example.org"])
+_LIMIT: Final = nullable(integer(0))
+
+
+@attrs.frozen
+class CountedOrganisation(OrganisationRow):
+    """An organisation with the numbers of its accounts."""
+
+    accounts: AccountCounts
+
+
+@attrs.frozen
+class OrganisationPage:
+    """A page of organisations."""
+
+    organisations: tuple[CountedOrganisation, ...]
+    next_after: str | None
+
+
+async def _add_counts(caller: AdministrationCaller, row: OrganisationRow) -> CountedOrganisation:
+    parts = [
+        attrs.astuple(await services.store.domains.count_accounts(row.domains[0]))
+        for services in await list_domain_services(caller, row.domains[0])
+    ]
+    return make_answer(CountedOrganisation, row, accounts=AccountCounts(*map(sum, zip(*parts, strict=True))))
+
+
+@attrs.frozen
+class ListOrganisations:
+    after: str = query(text(0, 255), "The next_after of the previous page.", "")
+    limit: int = page_size()
+
+
+@OPERATIONS.add("GET", "/organisations", in_domain=False)
+async def list_organisations(caller: AdministrationCaller, command: ListOrganisations) -> OrganisationPage:
+    """List organisations by their first domain, including those without accounts."""
+    names: set[str] = set()
+    for services in await list_domain_services(caller, None):
+        names.update(await services.store.domains.list_first_domains(after=command.after, limit=command.limit + 1))
+    page = sorted(names)[: command.limit]
+    organisations = []
+    for name in page:
+        # Another cell may know one of several linked domains by itself.
+        if (row := await find_organisation(caller, name)) is not None and row.domains[0] == name:
+            organisations.append(await _add_counts(caller, row))
+    return OrganisationPage(tuple(organisations), page[-1] if len(names) > len(page) else None)
+
+
+@OPERATIONS.add("GET", "/organisations/{domain}")
+async def get_organisation(caller: AdministrationCaller, command: OneDomain) -> CountedOrganisation:
+    """Show the organisation that has a domain. A customer must administer all its domains."""
+    row = await find_organisation(caller, command.domain)
+    if row is None or not all(map(caller.may_see, row.domains)):
+        raise NoSuchAccount(f"no organisation that you administer has {command.domain}")
+    return await _add_counts(caller, row)
+
+
+@attrs.frozen
+class SetOrganisation(OneDomain):
+    state: OrganisationState | Same = body(
+        choice(OrganisationState), "The state. No account's own state changes.", Same.AS_BEFORE
+    )
+    max_accounts: int | Same | None = body(_LIMIT, "Accounts, with lists and teams; null: no limit.", Same.AS_BEFORE)
+    max_recipients: int | Same | None = body(
+        _LIMIT, "Recipients of all accounts within an hour; null: no limit.", Same.AS_BEFORE
+    )
+    strangers: bool | Same = body(
+        BOOLEAN, "Its people can neither find each other nor share mailboxes.", Same.AS_BEFORE
+    )
+    contact: str | Same = body(_CONTACT, "The contact that locked users are shown.", Same.AS_BEFORE)
+    same_owner: bool = body(BOOLEAN, "An organisation whose accounts are all purged keeps its keys and rules.", False)
+
+
+@OPERATIONS.add("PATCH", "/organisations/{domain}", in_domain=False)
+async def set_organisation(caller: AdministrationCaller, command: SetOrganisation) -> CountedOrganisation:
+    """Set the state and the limits of the organisation that has a domain. Other fields stay unchanged.
+
+    The state `prepared` or `active` creates the organisation of a new domain.
+    """
+    terms = {name: value for name, value in attrs.asdict(command).items() if value is not Same.AS_BEFORE}
+    del terms["domain"], terms["same_owner"]
+    await change_terms(caller, command.domain, terms, same_owner=command.same_owner)
+    return await get_organisation(caller, command)

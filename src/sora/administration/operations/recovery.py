@@ -1,0 +1,145 @@
+"""Operations that restore deleted messages and mailboxes, and that put accounts on hold."""
+
+# ruff: noqa: RUF009  the calls declare attrs fields
+
+from datetime import UTC, datetime
+
+import attrs
+
+from sora.administration.caller import AdministrationCaller
+from sora.administration.parameters import ADDRESS, PAGE_SIZE_DEFAULT, OneAccount
+from sora.mail.mailbox.recovery import MailRecovery
+from sora.rest.operation import OperationList, RequiredMembers, body, path, query
+from sora.rest.value_kinds import DATE_TIME, integer, text
+from sora.self_service.recovery import (
+    ChooseDeleted,
+    ChooseDeletedMailbox,
+    DeletedMailboxes,
+    DeletedMessages,
+    FindDeleted,
+    RestoredMessageCount,
+    RestoredTree,
+    read_deleted_mailboxes,
+    read_deleted_messages,
+    restore_deleted_mailbox,
+    restore_deleted_messages,
+)
+from sora.storage.interfaces.recovery import ExpungedChoice
+
+OPERATIONS = OperationList()
+
+LISTED_MAX = 100_000
+"""Messages that one call lists. Pages follow by the time of deletion, which a whole mailbox may share."""
+_AFTER_1970 = datetime(1971, 1, 1, tzinfo=UTC)
+
+
+def _make_recovery(caller: AdministrationCaller) -> MailRecovery:
+    return MailRecovery(caller.services.store)
+
+
+def _hide_unstored_mail(caller: AdministrationCaller, since: datetime | None = None) -> datetime | None:
+    """Return the earliest deletion that the caller sees.
+
+    Mail that only a hold has stored counts as deleted in 1970. It must not reveal the hold to a domain's administrator.
+    """
+    return since if caller.key.domain is None else max(since or _AFTER_1970, _AFTER_1970)
+
+
+@attrs.frozen
+class ListDeleted(FindDeleted):
+    email: str = path(ADDRESS, "Any address of the account.")
+    at: datetime | None = query(
+        DATE_TIME, "Only messages that the mailbox had at this time, including moved ones.", None
+    )
+    limit: int = query(integer(1, LISTED_MAX), "The maximum number of messages.", PAGE_SIZE_DEFAULT)
+
+
+@OPERATIONS.add("GET", "/accounts/{email}/messages/deleted")
+async def list_deleted_messages(caller: AdministrationCaller, command: ListDeleted) -> DeletedMessages:
+    """List deleted messages. Use `until` for the next page."""
+    row = await caller.find_account(command.email)
+    since = _hide_unstored_mail(caller, command.since)
+    choice = ExpungedChoice(mailbox=command.mailbox, since=since, until=command.until, at=command.at)
+    return await read_deleted_messages(_make_recovery(caller), row.id, choice, limit=command.limit)
+
+
+@attrs.frozen
+class RestoreMessages(ChooseDeleted):
+    email: str = path(ADDRESS, "Any address of the account.")
+    at: datetime | None = body(
+        DATE_TIME, "Only messages that their mailbox had at this time, including moved ones.", None
+    )
+    AMONG = (RequiredMembers(("ids", "mailbox", "since", "until", "at"), at_least_one=True),)
+
+
+@OPERATIONS.add("POST", "/accounts/{email}/messages/restore", body_max=1_048_576)
+async def restore_messages(caller: AdministrationCaller, command: RestoreMessages) -> RestoredMessageCount:
+    """Restore deleted messages. The call can be repeated."""
+    row = await caller.find_account(command.email)
+    choice = ExpungedChoice(
+        ids=command.ids or None,
+        mailbox=command.mailbox,
+        since=_hide_unstored_mail(caller, command.since),
+        until=command.until,
+        at=command.at,
+    )
+    return await restore_deleted_messages(
+        _make_recovery(caller), row.id, choice, into=command.into, dry_run=command.dry_run
+    )
+
+
+@OPERATIONS.add("GET", "/accounts/{email}/deleted-mailboxes")
+async def list_deleted_mailboxes(caller: AdministrationCaller, command: OneAccount) -> DeletedMailboxes:
+    """List deleted mailboxes."""
+    row = await caller.find_account(command.email)
+    return await read_deleted_mailboxes(_make_recovery(caller), row.id, since=_hide_unstored_mail(caller))
+
+
+@attrs.frozen
+class RestoreMailbox(ChooseDeletedMailbox):
+    email: str = path(ADDRESS, "Any address of the account.")
+
+
+@OPERATIONS.add("POST", "/accounts/{email}/deleted-mailboxes/restore")
+async def restore_mailbox(caller: AdministrationCaller, command: RestoreMailbox) -> RestoredTree:
+    """Restore a deleted mailbox with its messages and subfolders."""
+    row = await caller.find_account(command.email)
+    return await restore_deleted_mailbox(
+        _make_recovery(caller), row.id, command.mailbox, into=command.into, since=_hide_unstored_mail(caller)
+    )
+
+
+@attrs.frozen
+class Hold:
+    """The reason for a hold and its start; null: the account is not on hold."""
+
+    since: datetime | None
+    reason: str | None
+
+
+@attrs.frozen
+class SetHold(OneAccount):
+    reason: str = body(text(1, 1_000), "The reason, which others see who look at the account.")
+
+
+# Administrators of a single domain must not learn which accounts are on hold.
+@OPERATIONS.add("GET", "/accounts/{email}/hold", in_domain=False)
+async def get_hold(caller: AdministrationCaller, command: OneAccount) -> Hold:
+    """Show whether an account is on hold."""
+    row = await caller.find_account(command.email)
+    return Hold(row.held_since, row.held_for)
+
+
+@OPERATIONS.add("PUT", "/accounts/{email}/hold", in_domain=False)
+async def set_hold(caller: AdministrationCaller, command: SetHold) -> Hold:
+    """Put an account on hold: nothing of it is deleted for good."""
+    row = await caller.find_account(command.email)
+    await caller.services.store.recoveries.set_hold(row.id, command.reason)
+    return await get_hold(caller, OneAccount(email=command.email))
+
+
+@OPERATIONS.add("DELETE", "/accounts/{email}/hold", in_domain=False)
+async def end_hold(caller: AdministrationCaller, command: OneAccount) -> None:
+    """End a hold. Data whose grace period has ended is removed at the next clean-up."""
+    row = await caller.find_account(command.email)
+    await caller.services.store.recoveries.set_hold(row.id, None)

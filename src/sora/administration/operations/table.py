@@ -1,0 +1,108 @@
+"""All operations of the API, and the document that describes them."""
+
+import json
+from functools import lru_cache
+from typing import Final
+
+from sora.administration.caller import AdministrationCaller
+from sora.administration.operations import (
+    account_tables,
+    accounts,
+    activity,
+    administrators,
+    attachments,
+    audit,
+    cache,
+    certificates,
+    cluster,
+    connections,
+    credentials,
+    delivery,
+    descriptions,
+    dns,
+    domain_links,
+    domains,
+    forwards,
+    groups,
+    health,
+    leaving,
+    mailboxes,
+    masters,
+    organisations,
+    profile_changes,
+    profiles,
+    providers,
+    proxies,
+    quotas,
+    recovery,
+    relay,
+    scripts,
+    search,
+    second_factors,
+    sending_rights,
+    storage_check,
+    teams,
+    throttle,
+    trace,
+    uploads,
+    usage,
+)
+from sora.rest.openapi import make_document
+from sora.rest.operation import NoParameters, OperationList
+from sora.rest.routes import BASE
+
+OPERATIONS: Final = OperationList(
+    (
+        *accounts.OPERATIONS,
+        *account_tables.OPERATIONS,
+        *profiles.OPERATIONS,
+        *profile_changes.OPERATIONS,
+        *leaving.OPERATIONS,
+        *usage.OPERATIONS,
+        *credentials.OPERATIONS,
+        *second_factors.OPERATIONS,
+        *providers.OPERATIONS,
+        *quotas.OPERATIONS,
+        *scripts.OPERATIONS,
+        *mailboxes.OPERATIONS,
+        *groups.OPERATIONS,
+        *teams.OPERATIONS,
+        *sending_rights.OPERATIONS,
+        *forwards.OPERATIONS,
+        *search.OPERATIONS,
+        *recovery.OPERATIONS,
+        *delivery.OPERATIONS,
+        *trace.OPERATIONS,
+        *relay.OPERATIONS,
+        *uploads.OPERATIONS,
+        *storage_check.OPERATIONS,
+        *descriptions.OPERATIONS,
+        *attachments.OPERATIONS,
+        *connections.OPERATIONS,
+        *throttle.OPERATIONS,
+        *cluster.OPERATIONS,
+        *proxies.OPERATIONS,
+        *cache.OPERATIONS,
+        *certificates.OPERATIONS,
+        *health.OPERATIONS,
+        *activity.OPERATIONS,
+        *audit.OPERATIONS,
+        *masters.OPERATIONS,
+        *administrators.OPERATIONS,
+        *dns.OPERATIONS,
+        *domain_links.OPERATIONS,
+        *domains.OPERATIONS,
+        *organisations.OPERATIONS,
+    )
+)
+
+
+@OPERATIONS.add("GET", "/openapi.json")
+async def get_description(caller: AdministrationCaller, command: NoParameters) -> bytes:
+    """Return this description of the API, as OpenAPI 3.1."""
+    return _make_description()
+
+
+@lru_cache
+def _make_description() -> bytes:
+    return json.dumps(make_document(OPERATIONS, BASE), ensure_ascii=False).encode()

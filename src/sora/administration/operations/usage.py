@@ -1,0 +1,123 @@
+"""Operations that list accounts with their usage, for billing and statistics."""
+
+from datetime import datetime
+
+import attrs
+
+from sora.administration.caller import AdministrationCaller
+from sora.administration.cells import count_all_accounts, list_all_accounts
+from sora.administration.parameters import ADDRESS, DOMAIN, page_size
+from sora.core.errors import NoSuchAccount
+from sora.rest.operation import OperationList, path, query
+from sora.rest.value_kinds import integer, text
+from sora.storage.interfaces.accounts import AccountRow, AccountStatus
+
+OPERATIONS = OperationList()
+
+USAGE_MAX = 10_000
+
+
+@attrs.frozen
+class AccountUsage:
+    """The usage of an account."""
+
+    account_id: int
+    primary_email: str
+    status: AccountStatus
+    credential_count: int
+    """The number of addresses."""
+    mailbox_count: int
+    message_count: int
+    storage_used: int
+    """Bytes of all messages."""
+    created_at: datetime
+
+
+def _make_usage_answer(row: AccountRow) -> AccountUsage:
+    return AccountUsage(
+        row.id,
+        row.address,
+        row.status,
+        1 + len(row.aliases),
+        row.mailboxes,
+        row.messages,
+        row.size,
+        row.created_at,
+    )
+
+
+@attrs.frozen
+class UsagePage:
+    """A page of accounts."""
+
+    accounts: tuple[AccountUsage, ...]
+    next_after: str | None
+
+
+async def _read_page(caller: AdministrationCaller, after: str, limit: int, domain: str | None) -> UsagePage:
+    rows = await list_all_accounts(caller, after=after, limit=limit + 1, domain=domain)
+    page = rows[:limit]
+    return UsagePage(tuple(map(_make_usage_answer, page)), page[-1].address if len(rows) > len(page) else None)
+
+
+@attrs.frozen
+class ListUsage:
+    after: str = query(text(0, 600), "The next_after of the previous page.", "")
+    limit: int = query(integer(1, USAGE_MAX), "The maximum number of accounts.", 1_000)
+
+
+@OPERATIONS.add("GET", "/usage/accounts", shows_summary=True)
+async def list_usage(caller: AdministrationCaller, command: ListUsage) -> UsagePage:
+    """List the usage of accounts by address, for billing and statistics."""
+    return await _read_page(caller, command.after, command.limit, caller.key.domain)
+
+
+@attrs.frozen
+class DomainAccounts:
+    """A page of the accounts of a domain."""
+
+    domain: str
+    accounts: tuple[AccountUsage, ...]
+    total: int
+    """The number of accounts on all pages, deleted ones included."""
+    next_after: str | None
+
+
+@attrs.frozen
+class ListDomainAccounts:
+    domain: str = path(DOMAIN, "The domain.")
+    after: str = query(text(0, 600), "The next_after of the previous page.", "")
+    limit: int = page_size()
+
+
+@OPERATIONS.add("GET", "/domains/{domain}/accounts", shows_summary=True)
+async def list_domain_accounts(caller: AdministrationCaller, command: ListDomainAccounts) -> DomainAccounts:
+    """List the accounts of a domain with their usage."""
+    page = await _read_page(caller, command.after, command.limit, command.domain)
+    total = await count_all_accounts(caller, command.domain)
+    return DomainAccounts(command.domain, page.accounts, total, page.next_after)
+
+
+@attrs.frozen
+class Existence:
+    """Whether an account has an address."""
+
+    email: str
+    exists: bool
+    deleted: bool
+    status: AccountStatus | None
+
+
+@attrs.frozen
+class OneAddress:
+    email: str = path(ADDRESS, "Any address.")
+
+
+@OPERATIONS.add("GET", "/accounts/{email}/exists", shows_summary=True)
+async def has_account(caller: AdministrationCaller, command: OneAddress) -> Existence:
+    """Tell whether an account has an address."""
+    try:
+        row = await caller.find_account(command.email, as_holder=True)
+    except NoSuchAccount:
+        return Existence(command.email, False, False, None)
+    return Existence(command.email, True, row.status is AccountStatus.DELETED, row.status)

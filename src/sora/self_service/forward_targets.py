@@ -1,0 +1,21 @@
+"""The targets of a forward, as both HTTP APIs accept them."""
+
+from typing import Final
+
+from sora.core.address import ADDRESS_MAX
+from sora.core.errors import AddressInvalid
+from sora.core.limits import FORWARD_TARGETS_CEILING
+from sora.mail.delivery.forwards import parse_target
+from sora.rest.value_kinds import list_of, text
+
+
+def _check_target(value: str) -> str:
+    try:
+        return parse_target(value)
+    except AddressInvalid as error:
+        raise ValueError(str(error)) from None
+
+
+FORWARD_TARGETS: Final = list_of(
+    text(3, ADDRESS_MAX, check=_check_target, format="idn-email", examples=["ann@example.org"]), FORWARD_TARGETS_CEILING
+)

@@ -1,0 +1,66 @@
+"""The forward of a user's own account, for the user API and for JMAP."""
+
+from collections.abc import Sequence
+from datetime import UTC, datetime
+
+import attrs
+
+from sora.core.errors import NotPermitted
+from sora.mail.delivery.forwards import ForwardEditor
+from sora.self_service.caller import SignedInCaller
+from sora.storage.interfaces.audit_trail import AuditEvent
+
+
+@attrs.frozen
+class OwnForward:
+    """Where the account's mail is forwarded; nowhere if there are no targets."""
+
+    targets: tuple[str, ...]
+    keep_copy: bool
+    permitted: str
+    """Where the user may forward mail: `anywhere`, `domain` or `never`."""
+
+
+async def read_own_forward(user: SignedInCaller) -> OwnForward:
+    """Return the user's forward."""
+    rules = user.services.forward_rules
+    stored, permitted = (
+        await ForwardEditor(user.services.accounts, rules).read_forward(user.account),
+        rules.user_forwards,
+    )
+    if stored is None:
+        return OwnForward((), True, permitted)
+    return OwnForward(tuple(target.address for target in stored.targets), stored.keep_copy, permitted)
+
+
+async def store_own_forward(user: SignedInCaller, targets: Sequence[str], *, keep_copy: bool) -> OwnForward:
+    """Set the user's forward, or remove it. Raises `Impossible`, `LimitReached` and `NotPermitted`."""
+    if user.holder.credential is not None and not user.holder.is_owner:
+        # The forward would outlast the app password, and those of a list are given to its readers.
+        raise NotPermitted("sign in with the account's main password to change the forward")
+    rules = user.services.forward_rules
+    organisation = await user.services.domains.find_organisation(user.address)
+
+    def may_see(address: str) -> bool:
+        # Without a relay, only the addresses of this server can be targets.
+        if organisation is None or not rules.has_relay or address.lower() == user.address:
+            return True
+        domains = (*organisation.domains, *organisation.alias_domains)
+        return not organisation.strangers and address.rpartition("@")[2] in domains
+
+    editor = ForwardEditor(user.services.accounts, rules, may_see=may_see, binds_unseen=False)
+    await editor.set_own_forward(user.address, user.account, targets, keep_copy=keep_copy)
+    forward = await read_own_forward(user)
+    # A forward is what somebody sets who has stolen a password.
+    user.services.audit_trail.record_event(
+        AuditEvent(
+            at=datetime.fromtimestamp(user.services.now(), UTC),
+            action="set own forward",
+            who=user.address,
+            protocol="http",
+            peer=user.peer,
+            account=user.account,
+            detail=", ".join(forward.targets),
+        )
+    )
+    return forward
