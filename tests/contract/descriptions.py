@@ -5,9 +5,9 @@ from array import array
 import attrs
 
 from sora.core import criteria as keys
-from sora.core.events import DESCRIPTIONS_CHANGED, FeedLost, MailboxChanged
+from sora.core.events import DescriptionsChanged, FeedEvent, MailboxChanged, MailboxFeedEvent
 from sora.core.flags import FLAGGED, FlagChangeMode
-from sora.core.ids import AccountId, BodyId, MailboxId, ThreadId, Uid
+from sora.core.ids import BodyId, MailboxId, ThreadId, Uid
 from sora.core.ordering import SortKey
 from sora.core.signatures import build_segment, find_needle_places
 from sora.mime.description import VERSION, BodyDescription
@@ -169,11 +169,11 @@ class DescriptionsContract(StoreContract):
     async def test_reparsing_a_message_sends_a_notification_that_invalidates_caches(self) -> None:
         raw = message("a")
         await self.insert_outdated(raw, body_text="old")
-        heard: list[tuple[MailboxId, AccountId | None]] = []
+        heard: list[tuple[MailboxId, type[FeedEvent]]] = []
 
-        def record_event(event: MailboxChanged | FeedLost) -> None:
-            if isinstance(event, MailboxChanged) and event.mailbox != MARK:
-                heard.append((event.mailbox, event.reader))
+        def record_event(event: FeedEvent) -> None:
+            if isinstance(event, MailboxFeedEvent) and event.mailbox != MARK:
+                heard.append((event.mailbox, type(event)))
 
         await self.wait_for_notices()
         self.addCleanup(self.store.feed.subscribe_to_all(record_event))
@@ -184,7 +184,7 @@ class DescriptionsContract(StoreContract):
         await self.renew(make_test_description(other, preview="new"))
         await self.wait_for_notices()
         self.assertEqual(
-            heard, [(self.inbox, DESCRIPTIONS_CHANGED), (self.work, None), (self.work, DESCRIPTIONS_CHANGED)]
+            heard, [(self.inbox, DescriptionsChanged), (self.work, MailboxChanged), (self.work, DescriptionsChanged)]
         )
 
     async def add_segment(self, uids: list[int], text: bytes) -> None:

@@ -5,11 +5,13 @@ from collections.abc import Callable
 from twisted.internet.defer import Deferred
 
 from sora.core.events import (
-    BACKEND_CHANGED,
-    END_CONNECTIONS,
     OUTGOING_QUEUE,
-    FeedLost,
+    AccountChanged,
+    BackendChanged,
+    FeedEvent,
     MailboxChanged,
+    MailboxInvalidated,
+    SignInsEnded,
     get_account_feed_id,
 )
 from sora.core.flags import DELETED, SEEN, FlagChangeMode
@@ -28,16 +30,16 @@ class EventRecorder:
     """A listener that records events and can wait for more."""
 
     def __init__(self) -> None:
-        self.events: list[MailboxChanged | FeedLost] = []
+        self.events: list[FeedEvent] = []
         self._waiting: Deferred[None] | None = None
 
-    def __call__(self, event: MailboxChanged | FeedLost) -> None:
+    def __call__(self, event: FeedEvent) -> None:
         self.events.append(event)
         if self._waiting is not None:
             waiting, self._waiting = self._waiting, None
             waiting.callback(None)
 
-    async def until(self, wanted: Callable[[MailboxChanged | FeedLost], bool]) -> None:
+    async def until(self, wanted: Callable[[FeedEvent], bool]) -> None:
         """Wait for an event; fail after `EVENT_TIMEOUT` seconds."""
         from twisted.internet import reactor
 
@@ -86,7 +88,7 @@ class FeedContract(StoreContract):
         await self.store.sessions.add(new, generation=2**62, lifetime=60.0, count_max=10)
         [listener] = await self.subscribe(get_account_feed_id(self.account))
         await self.store.sessions.end(self.account, "one")
-        await listener.until(lambda event: event == MailboxChanged(get_account_feed_id(self.account), ModSeq(0)))
+        await listener.until(lambda event: event == AccountChanged(self.account))
 
     async def test_subscriber_to_the_outgoing_queue_is_not_notified_of_mailbox_changes(self) -> None:
         sender, follower = (await self.subscribe(OUTGOING_QUEUE))[0], EventRecorder()
@@ -97,7 +99,7 @@ class FeedContract(StoreContract):
 
     async def test_change_feed_announces_account_changes_such_as_a_new_password(self) -> None:
         accounts, credentials = self.store.accounts, self.store.credentials
-        changed = MailboxChanged(get_account_feed_id(self.account), ModSeq(0))
+        changed = AccountChanged(self.account)
         phone = NewCredential(hash=HASH, name="phone")
         for step in (
             lambda: accounts.set_password(self.account, HASH + "1"),
@@ -119,7 +121,7 @@ class FeedContract(StoreContract):
 
     async def test_change_feed_announces_an_edit_of_a_sieve_script_only_if_the_script_is_active(self) -> None:
         scripts, (listener,) = self.store.scripts, await self.subscribe(get_account_feed_id(self.account))
-        changed = MailboxChanged(get_account_feed_id(self.account), ModSeq(0))
+        changed = AccountChanged(self.account)
         steps = (
             (lambda: scripts.store_script(self.account, "a", b"keep;", count_max=5), []),
             (lambda: scripts.activate(self.account, "a"), [changed]),
@@ -181,10 +183,10 @@ class FeedContract(StoreContract):
             modseq = (await self.read_row(name)).highest_modseq
             await listener.until(lambda event, modseq=modseq: event.modseq == modseq)
 
-    async def test_deleting_a_mailbox_sends_a_change_notification_with_modseq_zero(self) -> None:
+    async def test_deleting_a_mailbox_announces_that_it_is_invalid(self) -> None:
         (listener,) = await self.subscribe(self.work)
         await self.store.mailboxes.delete(self.account, "Work", self.actor)
-        await listener.until(lambda event: event == MailboxChanged(self.work, ModSeq(0)))
+        await listener.until(lambda event: event == MailboxInvalidated(self.work))
 
     async def test_change_notifications_of_a_mailbox_arrive_in_modseq_order(self) -> None:
         (listener,) = await self.subscribe(self.inbox)
@@ -207,7 +209,7 @@ class FeedContract(StoreContract):
     async def test_subscriber_to_change_notifications_may_unsubscribe_inside_its_callback(self) -> None:
         listener = EventRecorder()
 
-        def once(event: MailboxChanged | FeedLost) -> None:
+        def once(event: FeedEvent) -> None:
             cancel()
             listener(event)
 
@@ -233,7 +235,7 @@ class FeedContract(StoreContract):
             heard.events.clear()
             await change()
             await self.wait_for_notices()
-            self.assertIn(MailboxChanged(get_account_feed_id(account), ModSeq(0)), heard.events)
+            self.assertIn(AccountChanged(account), heard.events)
         self.assertEqual(elsewhere.events, [])
 
     async def test_assigning_an_account_to_another_backend_sends_one_change_notification(self) -> None:
@@ -242,7 +244,7 @@ class FeedContract(StoreContract):
         await self.store.accounts.set_backend(self.account, "")
         self.assertEqual((await self.store.accounts.find_login_account(ADDRESS)).backend, "")
         await self.store.accounts.set_backend(self.account, "mail2")
-        wanted = MailboxChanged(get_account_feed_id(self.account), ModSeq(0), BACKEND_CHANGED)
+        wanted = BackendChanged(self.account)
         await self.wait_for_notices()
         self.assertEqual(heard.events.count(wanted), 1)
         self.assertEqual((await self.store.accounts.find_login_account(ADDRESS)).backend, "mail2")
@@ -253,7 +255,7 @@ class FeedContract(StoreContract):
         self.addCleanup(self.store.feed.subscribe_to_all(heard))
         accounts, wanted = (
             self.store.accounts,
-            MailboxChanged(get_account_feed_id(self.account), ModSeq(0), BACKEND_CHANGED),
+            BackendChanged(self.account),
         )
         self.assertFalse(await accounts.move_to_backend(self.account, "mail2", is_served_here=True))
         uid_next = (await self.store.mailboxes.find(self.account, "INBOX")).uid_next
@@ -276,5 +278,5 @@ class FeedContract(StoreContract):
         heard = EventRecorder()
         self.addCleanup(self.store.feed.subscribe_to_all(heard))
         generation = await self.store.accounts.disconnect(self.account)
-        wanted = MailboxChanged(get_account_feed_id(self.account), ModSeq(generation), END_CONNECTIONS)
+        wanted = SignInsEnded(self.account, generation)
         await heard.until(lambda event: event == wanted)

@@ -4,7 +4,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from sora.core.events import EVENT_QUEUED, SCRIPT_CHANGED
+from sora.core.events import EventScriptChanged, FeedEvent, MailboxChanged, ScriptEventQueued
 from sora.storage.interfaces.mailbox_events import SCRIPT_ENTRY, EventCause, EventMessages, MailboxEvent
 from tests.contract.base import ADDRESS, StoreContract
 
@@ -87,15 +87,16 @@ class MailboxEventsContract(StoreContract):
 
     async def test_change_feed_announces_a_new_imapsieve_script_and_a_queued_imapsieve_event(self) -> None:
         waiting: Deferred[None] = Deferred()
-        readers: list[int | None] = []
+        events: list[FeedEvent] = []
 
-        def record_event(event: Any) -> None:
-            readers.append(event.reader)
-            if event.reader == EVENT_QUEUED:
+        def record_event(event: FeedEvent) -> None:
+            if not isinstance(event, MailboxChanged):
+                events.append(event)
+            if isinstance(event, ScriptEventQueued):
                 waiting.callback(None)
 
         self.addCleanup(self.store.feed.subscribe(self.work, record_event))
         await self.set_script_name()
         await self.add(1)
         await waiting
-        self.assertEqual([reader for reader in readers if reader is not None], [SCRIPT_CHANGED, EVENT_QUEUED])
+        self.assertEqual(events, [EventScriptChanged(self.work), ScriptEventQueued(self.work)])

@@ -9,6 +9,7 @@ from sora.core.errors import (
     NoSuchMailbox,
     SpecialUseTaken,
 )
+from sora.core.events import FeedEvent, MailboxInvalidated
 from sora.core.flags import DELETED, FLAGGED, SEEN, FlagChangeMode
 from sora.core.ids import MailboxId, ModSeq
 from sora.storage.interfaces.model import NewMailbox
@@ -71,9 +72,11 @@ class MailboxesContract(StoreContract):
 
     async def test_import_can_set_the_uidvalidity_and_uidnext_of_an_empty_mailbox(self) -> None:
         before = await self.read_row()
-        heard: list[int] = []
-        self.addCleanup(self.store.feed.subscribe(self.inbox, lambda event: heard.append(event.modseq)))
+        heard: list[FeedEvent] = []
+        self.addCleanup(self.store.feed.subscribe(self.inbox, heard.append))
         self.assertTrue(await self.store.mailboxes.adopt_uid_numbering(self.inbox, 1_234, 40))
+        await self.wait_for_notices()
+        self.assertIn(MailboxInvalidated(self.inbox), heard)
         row = await self.read_row()
         self.assertEqual((row.uid_validity, row.uid_next, row.recent, row.id), (1_234, 40, 0, before.id))
         self.assertGreater(row.highest_modseq, before.highest_modseq)

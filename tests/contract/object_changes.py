@@ -1,7 +1,7 @@
 """The contracts of `IdentityStore` and of `ObjectChangeLog`, which has each change of an identity."""
 
 from sora.core.errors import LimitReached
-from sora.core.events import FeedLost, MailboxChanged, get_objects_feed_id
+from sora.core.events import FeedEvent, ObjectsChanged, get_objects_feed_id
 from sora.core.ids import AccountId
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.identities import IDENTITY_TYPE, IdentitySettings, StoredIdentity, make_address_id
@@ -106,14 +106,14 @@ class ObjectChangesContract(StoreContract):
         self.assertEqual((found.created, found.state), ([], 0))
 
     async def test_changing_a_jmap_identity_sends_a_change_notification(self) -> None:
-        heard: list[MailboxChanged | FeedLost] = []
+        heard: list[FeedEvent] = []
         feed_id = get_objects_feed_id(self.account)
         await self.wait_for_notices()
         self.addCleanup(self.store.feed.subscribe(feed_id, heard.append))
         before = await self.state()
         await self.add()
         await self.wait_for_notices()
-        self.assertEqual(heard[0], MailboxChanged(feed_id, 0))
+        self.assertEqual(heard[0], ObjectsChanged(self.account))
         self.assertGreater(await self.state(), before)
 
     async def test_account_with_jmap_identities_can_be_purged(self) -> None:

@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 from twisted.internet.defer import Deferred
 
 from sora.core.errors import NoSuchAccount, NoSuchMailbox, OverQuota
-from sora.core.events import FeedLost, MailboxChanged
+from sora.core.events import FeedEvent, MailboxChanged
 from sora.core.flags import DELETED, FLAGGED, SEEN, FlagChangeMode
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import FetchWant, NewMailbox
@@ -88,7 +88,7 @@ class RecoveriesContract(StoreContract):
         gone = (await self.read_row()).highest_modseq
         told: Deferred[None] = Deferred()
 
-        def record_event(event: MailboxChanged | FeedLost) -> None:
+        def record_event(event: FeedEvent) -> None:
             if isinstance(event, MailboxChanged) and event.modseq > gone:
                 told.callback(None)
 

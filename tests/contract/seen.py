@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 from sora.config.sharing import SharedMailboxesSection
 from sora.core import criteria as keys
 from sora.core.errors import LimitReached, NoSuchMailbox
-from sora.core.events import FeedLost, MailboxChanged
+from sora.core.events import FeedEvent, MailboxChanged
 from sora.core.flags import ANSWERED, DELETED, FLAGGED, SEEN, FlagChangeMode
 from sora.core.ids import AccountId, MailboxId, ModSeq, Uid
 from sora.core.limits import KEYWORDS_PER_MESSAGE_MAX
@@ -228,7 +228,7 @@ class SeenContract(StoreContract):
 
     async def record_work_events(self, doing: Any) -> list[MailboxChanged]:
         """Return the events about Work that `doing` causes."""
-        heard: list[MailboxChanged | FeedLost] = []
+        heard: list[FeedEvent] = []
         await self.wait_for_notices()
         cancel = self.store.feed.subscribe(self.work, heard.append)
         await doing

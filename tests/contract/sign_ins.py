@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 import attrs
 
 from sora.core.errors import AuthenticationFailed
-from sora.core.events import PASSWORD_REVOKED
+from sora.core.events import PasswordRevoked
 from sora.core.ids import PermanentId
 from sora.storage.interfaces.accounts import AccountStatus, LoginAccount
 from sora.storage.interfaces.credentials import NewCredential
@@ -71,7 +71,7 @@ class SignInsContract(StoreContract):
         await self.store.accounts.set_status(self.account, AccountStatus.ACTIVE)
         app = await self.store.credentials.add(self.account, NewCredential(hash=HASH, name="phone"), count_max=9)
         await self.store.credentials.revoke(self.account, app)
-        await heard.until(lambda event: getattr(event, "reader", None) == PASSWORD_REVOKED and event.modseq == app)
+        await heard.until(lambda event: event == PasswordRevoked(self.account, app))
         after = await self.read_login()
         self.assertEqual((after.generation, after.sign_ins_ended_at), (before.generation, 0.0))
 

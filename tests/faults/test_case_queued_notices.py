@@ -12,7 +12,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial import unittest
 
 from sora import aio
-from sora.core.events import FeedLost, MailboxChanged, get_account_feed_id
+from sora.core.events import AccountChanged, FeedEvent
 from sora.core.flags import SEEN, FlagChangeMode
 from sora.storage.interfaces.model import Actor, FlagChange, NewMailbox
 from sora.storage.postgres.connection.binary import BinaryConnection
@@ -55,7 +55,7 @@ class QueuedNoticeTests(unittest.TestCase):
         self.account = await self.store.accounts.create(address, "hash", [NewMailbox(name) for name in names])
         self.boxes = [(await self.store.mailboxes.find(self.account, name)).id for name in names]
         await self.store.messages.insert([new_message(box) for box in self.boxes])
-        self.heard: list[MailboxChanged | FeedLost] = []
+        self.heard: list[FeedEvent] = []
         self.other = await self.open_node()
         self.other.feed.subscribe_to_all(self.heard.append)
 
@@ -98,8 +98,9 @@ class QueuedNoticeTests(unittest.TestCase):
             os.kill(receiver, signal.SIGCONT)
         await aio.gather(changes)
         self.assertEqual(self.list_queued(), [])
-        for mailbox in (*self.boxes, get_account_feed_id(self.account)):
+        for mailbox in self.boxes:
             await self.wait_for_notice(mailbox)
+        await self.wait_until(lambda: AccountChanged(self.account) in self.heard)
 
     @long_test
     async def test_change_notifications_are_sent_without_queueing_if_libpq_is_missing(self) -> None:
@@ -123,4 +124,4 @@ class QueuedNoticeTests(unittest.TestCase):
         self.sql(QUEUING + CHANGE_PASSWORD, self.account)
         self.assertEqual(self.list_queued(), [])
         await self.wait_for_notice(self.boxes[0])
-        await self.wait_for_notice(get_account_feed_id(self.account))
+        await self.wait_until(lambda: AccountChanged(self.account) in self.heard)

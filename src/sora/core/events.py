@@ -1,4 +1,7 @@
-"""Events that the change feed announces to the processes of all nodes."""
+"""Events that the change feed announces to the processes of all nodes, and the ids under which listeners subscribe.
+
+`storage/postgres/feed/notices.py` makes the events from PostgreSQL's notifications.
+"""
 
 from enum import Enum
 from typing import Final
@@ -6,36 +9,28 @@ from typing import Final
 from sora.core.ids import AccountId, MailboxId, ModSeq
 from sora.core.value import value
 
-DESCRIPTIONS_CHANGED: Final = AccountId(-1)
-"""Stands as `reader` for a change without visible effect: message descriptions were renewed, so cached data for lists,
-searches and sorting is outdated. A negative `modseq` limits this to the search text of the message with that UID; older
-programs do not look at it."""
-SCRIPT_CHANGED: Final = AccountId(-2)
-"""Stands as `reader` if the event script of a mailbox was changed or removed."""
-EVENT_QUEUED: Final = AccountId(-3)
-"""Stands as `reader` if an event for an event script was queued."""
-END_CONNECTIONS: Final = AccountId(-4)
-"""Stands as `reader` if the connections of an account must be closed. `modseq` is the account's new generation of
-sign-ins, or 0 from an older program."""
-ACCOUNT_LEFT: Final = ModSeq(1)
-"""Stands as `modseq` beside `END_CONNECTIONS` if the reason is a move to another cell."""
-BACKEND_CHANGED: Final = AccountId(-5)
-"""Stands as `reader` if an account was assigned to another backend."""
-PUSH_SUBSCRIBED: Final = AccountId(-6)
-"""Stands as `reader`, with the id from `get_objects_feed_id`, if an account has a new or changed push subscription."""
-PASSWORD_REVOKED: Final = AccountId(-7)
-"""Stands as `reader` if the connections of one password must be closed. `modseq` is the id of the password."""
 
-OUTGOING_QUEUE: Final = MailboxId(0)
-"""Stands as `mailbox` for the outgoing queue; no mailbox has this id."""
-_OBJECTS_FIRST: Final = 2**62
+@value
+class FeedEvent:
+    """The base of everything that a listener of the change feed gets."""
 
 
 @value
-class MailboxChanged:
-    """A committed change: all changes in `mailbox` up to `modseq` can be read now."""
+class FeedLost(FeedEvent):
+    """The change feed was interrupted. Subscribers must read the current state from the store when the feed is back."""
+
+
+@value
+class MailboxFeedEvent(FeedEvent):
+    """The base of the events that are announced under the id of a mailbox."""
 
     mailbox: MailboxId
+
+
+@value
+class MailboxChanged(MailboxFeedEvent):
+    """All changes in the mailbox up to `modseq` can be read now."""
+
     modseq: ModSeq
     reader: AccountId | None = None
     """The only account that sees the change, such as a private \\Seen; None: all readers see it."""
@@ -44,49 +39,131 @@ class MailboxChanged:
         """Tell whether the change concerns an account that reads the mailbox as `reader` (None: as its owner)."""
         return self.reader is None or self.reader == reader
 
-    @property
-    def changed_text(self) -> int | None:
-        """The UID of a message if only its search text has changed."""
-        return -self.modseq if self.reader == DESCRIPTIONS_CHANGED and self.modseq < 0 else None
+
+@value
+class MailboxInvalidated(MailboxFeedEvent):
+    """The mailbox was deleted, or has a new UIDVALIDITY."""
+
+
+@value
+class DescriptionsChanged(MailboxFeedEvent):
+    """Cached data for lists, searches and sorting is outdated, although sessions have nothing to tell their clients."""
+
+
+@value
+class SearchTextChanged(MailboxFeedEvent):
+    """The search text of one message has changed."""
+
+    uid: int
+
+
+@value
+class EventScriptChanged(MailboxFeedEvent):
+    """The event script of the mailbox was changed or removed."""
+
+
+@value
+class ScriptEventQueued(MailboxFeedEvent):
+    """An event waits for the event script of the mailbox."""
+
+
+@value
+class AccountFeedEvent(FeedEvent):
+    """The base of the events that are announced under `get_account_feed_id`. Each outdates cached sign-in data."""
+
+    account: AccountId
 
     def ends_sign_in(self, generation: int, credential: int | None) -> bool:
-        """Tell whether this notice about an account ends a sign-in, given its generation and the id of its password."""
-        if self.reader == END_CONNECTIONS:
-            return self.modseq <= ACCOUNT_LEFT or generation < self.modseq
-        return self.reader == PASSWORD_REVOKED and credential == self.modseq
+        """Tell whether the event ends a sign-in of the account, given its generation and the id of its password."""
+        return False
+
+
+@value
+class AccountChanged(AccountFeedEvent):
+    """Mailbox names, subscriptions, scripts, access rights or sign-in data of the account have changed."""
+
+
+@value
+class BackendChanged(AccountFeedEvent):
+    """The account was assigned to another backend, or paused for that."""
+
+
+@value
+class SignInsEnded(AccountFeedEvent):
+    """The connections of the account's earlier sign-ins must be closed."""
+
+    generation: int | None
+    """The account's new generation of sign-ins. An older program names none, which ends all sign-ins."""
+
+    def ends_sign_in(self, generation: int, credential: int | None) -> bool:
+        return self.generation is None or generation < self.generation
+
+
+@value
+class AccountLeftCell(AccountFeedEvent):
+    """The account has moved to another cell, so all its connections must be closed."""
+
+    def ends_sign_in(self, generation: int, credential: int | None) -> bool:
+        return True
+
+
+@value
+class PasswordRevoked(AccountFeedEvent):
+    """The connections that were signed in with one password must be closed."""
+
+    credential: int
+    """The id of the password."""
+
+    def ends_sign_in(self, generation: int, credential: int | None) -> bool:
+        return credential == self.credential
+
+
+@value
+class ObjectsChanged(FeedEvent):
+    """Objects of `storage.interfaces.object_changes` have changed. Announced under `get_objects_feed_id`."""
+
+    account: AccountId
+
+
+@value
+class PushSubscribed(FeedEvent):
+    """An account has a new or changed push subscription. Announced under `get_objects_feed_id`."""
+
+    account: AccountId
+
+
+@value
+class ManyAccountsChanged(FeedEvent):
+    """A change concerns accounts that are not named. Announced under `EVERYONE_FEED_ID`.
+
+    Examples are the rights of everyone in a domain, and the state of the database.
+    """
+
+
+@value
+class OutgoingMailQueued(FeedEvent):
+    """The outgoing queue has new work. Announced under `OUTGOING_QUEUE`."""
+
+
+# Listeners subscribe by the id of a mailbox. Other subjects have ids that no mailbox has.
+OUTGOING_QUEUE: Final = MailboxId(0)
+EVERYONE_FEED_ID: Final = MailboxId(-(2**62))
+OBJECTS_FEED_OFFSET: Final = 2**62
 
 
 def get_account_feed_id(account: AccountId) -> MailboxId:
-    """Return the id that stands as `mailbox` for an account as a whole.
-
-    The change feed uses this id for changes of mailbox names, subscriptions, access rights and sign-in data. No mailbox
-    has such an id, and `modseq` is 0 unless `reader` gives it a meaning.
-    """
+    """Return the id under which the feed announces changes of an account as a whole."""
     return MailboxId(-account)
 
 
-EVERYONE_FEED_ID: Final = get_account_feed_id(AccountId(2**62))
-"""Stands as `mailbox` if rights changed of accounts that are not named: those of everyone in a domain, and those in the
-mailboxes of an account that was deleted or restored."""
-
-
-def find_feed_account(mailbox: MailboxId) -> AccountId | None:
-    """Return the account of an id from `get_account_feed_id`; None for the id of a mailbox."""
-    return AccountId(-mailbox) if mailbox < 0 else None
-
-
 def get_objects_feed_id(account: AccountId) -> MailboxId:
-    """Return the id that stands as `mailbox` for the objects of an account whose changes are logged.
-
-    The change feed uses this id for changes in `storage.interfaces.object_changes`. No mailbox has such an id, and
-    `modseq` is 0.
-    """
-    return MailboxId(_OBJECTS_FIRST + account)
+    """Return the id under which the feed announces changes of an account's logged objects and push subscriptions."""
+    return MailboxId(OBJECTS_FEED_OFFSET + account)
 
 
-def find_objects_account(mailbox: MailboxId) -> AccountId | None:
-    """Return the account of an id from `get_objects_feed_id`; None for any other id."""
-    return AccountId(mailbox - _OBJECTS_FIRST) if mailbox > _OBJECTS_FIRST else None
+def is_message_change(event: FeedEvent) -> bool:
+    """Tell whether an event is of the frequent kind to which `FeedUrgency` applies: messages changed for everyone."""
+    return isinstance(event, MailboxChanged) and event.reader is None
 
 
 class FeedUrgency(Enum):
@@ -100,8 +177,3 @@ class FeedUrgency(Enum):
     SOON = 1
     """After a short delay, in which several changes of a mailbox may be combined into one event."""
     AT_ONCE = 2
-
-
-@value
-class FeedLost:
-    """The change feed was interrupted. Subscribers must read the current state from the store when the feed is back."""

@@ -6,7 +6,7 @@ from typing import Final, TypeVar
 
 from twisted.internet.interfaces import IReactorTime
 
-from sora.core.events import FeedLost, FeedUrgency, MailboxChanged
+from sora.core.events import FeedEvent, FeedLost, FeedUrgency, MailboxFeedEvent
 from sora.core.ids import MailboxId
 from sora.storage.interfaces.mail_store import ChangeFeed
 from sora.storage.interfaces.model import RecentChanges
@@ -32,10 +32,10 @@ class ChangedMailboxes:
         """Follow the changes; return the function that ends this."""
         return None if self._feed is None else self._feed.subscribe_to_all(self._note_event, urgency=FeedUrgency.SOON)
 
-    def _note_event(self, event: MailboxChanged | FeedLost) -> None:
+    def _note_event(self, event: FeedEvent) -> None:
         if isinstance(event, FeedLost) or len(self._mailboxes) >= MAILBOXES_MAX:
             self._full_look_at = -math.inf
-        elif event.mailbox > 0:
+        elif isinstance(event, MailboxFeedEvent):
             self._mailboxes.add(event.mailbox)
 
     def add(self, mailboxes: Iterable[MailboxId]) -> None:

@@ -9,7 +9,7 @@ from twisted.logger import Logger
 
 from sora import aio
 from sora.core.errors import Temporary
-from sora.core.events import EVENT_QUEUED, FeedLost, FeedUrgency, MailboxChanged
+from sora.core.events import FeedEvent, FeedLost, FeedUrgency, ScriptEventQueued
 from sora.jobs.worker import BackgroundWorker, compute_backoff
 from sora.mail.filtering.event_filing import EventScriptRunner
 from sora.storage.interfaces.mail_store import ChangeFeed
@@ -50,8 +50,8 @@ class EventRunner(BackgroundWorker):
             return None
         return self._feed.subscribe_to_all(self._on_feed_event, urgency=FeedUrgency.NEVER)
 
-    def _on_feed_event(self, event: MailboxChanged | FeedLost) -> None:
-        if isinstance(event, FeedLost) or event.reader == EVENT_QUEUED:
+    def _on_feed_event(self, event: FeedEvent) -> None:
+        if isinstance(event, FeedLost | ScriptEventQueued):
             self.wake()
 
     async def step(self) -> bool:

@@ -16,12 +16,13 @@ from twisted.logger import Logger
 from sora import aio
 from sora.core.errors import SoraError
 from sora.core.events import (
-    PUSH_SUBSCRIBED,
+    AccountFeedEvent,
+    FeedEvent,
     FeedLost,
     FeedUrgency,
-    MailboxChanged,
-    find_feed_account,
-    find_objects_account,
+    MailboxFeedEvent,
+    ObjectsChanged,
+    PushSubscribed,
     get_objects_feed_id,
 )
 from sora.core.ids import AccountId, MailboxId
@@ -105,19 +106,29 @@ class WebPushSender(BackgroundWorker):
             self._checks.popitem()[1].cancel()
         return super().stopService()
 
-    def _on_feed_event(self, event: MailboxChanged | FeedLost) -> None:
-        if isinstance(event, FeedLost):
-            self._next_full_round = 0.0
-        elif event.mailbox in self._accounts:
-            self._changed |= self._accounts[event.mailbox]
-        else:
-            is_subscribed = event.reader == PUSH_SUBSCRIBED
-            account = find_objects_account(event.mailbox) if is_subscribed else find_feed_account(event.mailbox)
-            if account is None or not (is_subscribed or get_objects_feed_id(account) in self._accounts):
+    def _on_feed_event(self, event: FeedEvent) -> None:
+        match event:
+            case FeedLost():
+                self._next_full_round = 0.0
+            case MailboxFeedEvent(mailbox) if mailbox in self._accounts:
+                self._changed |= self._accounts[mailbox]
+            case ObjectsChanged(account) | PushSubscribed(account) if self._is_followed(account):
+                self._changed.add(account)
+            case PushSubscribed(account):
+                self._follow_anew(account)
+            case AccountFeedEvent(account) if self._is_followed(account):
+                self._follow_anew(account)
+            case _:
                 return
-            self._unfollowed.add(account)
-            self._changed.add(account)
         self.wake_at(self._clock.seconds() + GATHER_TIME)
+
+    def _is_followed(self, account: AccountId) -> bool:
+        return get_objects_feed_id(account) in self._accounts
+
+    def _follow_anew(self, account: AccountId) -> None:
+        """Let the next round read which mailboxes an account sees, and tell its clients."""
+        self._unfollowed.add(account)
+        self._changed.add(account)
 
     async def step(self) -> bool:
         """Begin to tell some clients; return True if there may be more to tell."""

@@ -38,8 +38,7 @@ from sora.auth.networks import format_ip, is_within
 from sora.auth.sign_in_gate import SignInGate
 from sora.core import limits
 from sora.core.errors import Impossible, SoraError
-from sora.core.events import ACCOUNT_LEFT, END_CONNECTIONS, MailboxChanged
-from sora.core.ids import AccountId
+from sora.core.events import AccountFeedEvent, AccountLeftCell
 from sora.core.origin import ForwardedOrigin
 from sora.net import sasl
 from sora.net.buffered_connection import CLOSED_FAILURE, BufferedConnection
@@ -646,13 +645,17 @@ class ClientConnectionFactory(Factory, Generic[G]):
         self.connections.discard(connection)
         self.check_drained()
 
-    def close_ended_connections(self, account: AccountId, notice: MailboxChanged) -> None:
-        """Close the connections of an account whose sign-ins a notice ends."""
+    def close_ended_connections(self, event: AccountFeedEvent) -> None:
+        """Close the connections of an account whose sign-ins an event ends."""
         for connection in list(self.connections):
             user = connection.user
-            if user is None or user.account != account or not notice.ends_sign_in(user.generation, user.credential):
+            if (
+                user is None
+                or user.account != event.account
+                or not event.ends_sign_in(user.generation, user.credential)
+            ):
                 continue
-            if notice.reader == END_CONNECTIONS and notice.modseq == ACCOUNT_LEFT:
+            if isinstance(event, AccountLeftCell):
                 connection.close_after_move()
             else:
                 connection.close_for_administrator()

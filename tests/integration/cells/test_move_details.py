@@ -9,13 +9,14 @@ from sora import aio
 from sora.admin.move import mover
 from sora.app.cells.cell_lookups import AllCellsLookup, CellQueries
 from sora.core.errors import LimitReached, NoSuchAccount, NotPermitted
-from sora.core.events import PUSH_SUBSCRIBED, get_objects_feed_id
+from sora.core.events import PushSubscribed
 from sora.mail.delivery.admission_journal import AdmissionJournal
 from sora.mail.outgoing_gate import OutgoingGate
 from sora.mail.passed_on import RoutedRecipient
 from sora.mime.originators import read_originators
 from sora.storage.interfaces.deliveries import DeliveryQuery
 from sora.storage.packs import is_pack_key
+from sora.storage.postgres.feed.notices import decode_notice, parse_notices
 from sora.storage.postgres.moves.marks import SourceMarks
 from tests.contract.base import ADDRESS, FIRST, HASH
 from tests.contract.mail import new_message
@@ -88,8 +89,9 @@ class MoveDetailTests(MoveTestCase):
             await self.move("two")
         renew.assert_awaited()
         self.assertEqual(self.sql("two", "SELECT condemned_at FROM bodies"), [(None,)])
-        wanted = f"{get_objects_feed_id(self.account)}:0:{PUSH_SUBSCRIBED}"
-        while not any(notice.payload == wanted for notice in listener.notifies):
+        while PushSubscribed(self.account) not in [
+            decode_notice(*notice) for sent in listener.notifies for notice in parse_notices(sent.payload)
+        ]:
             await aio.sleep(aio.get_reactor(), 0.01)
             listener.poll()
         self.assertEqual(len(await self.two.push_subscriptions.claim_due([self.account], limit=9, lease=60)), 1)

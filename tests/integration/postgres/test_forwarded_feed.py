@@ -7,9 +7,9 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 
 from sora.app.processes.feed_listener import SharedFeedListener
-from sora.core.events import FeedLost, MailboxChanged, get_account_feed_id
+from sora.core.events import AccountChanged, FeedLost, get_account_feed_id
 from sora.core.flags import SEEN, FlagChangeMode
-from sora.core.ids import AccountId, ModSeq
+from sora.core.ids import AccountId
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.mail.searching.shared_search_cache import SharedSearchCache
 from sora.mail.selected.mailbox_state_cache import MailboxStateCache, OpenMailbox
@@ -104,6 +104,6 @@ class ForwardedFeedTests(DatabaseTests):
             " WHERE query LIKE 'LISTEN%%' AND pid <> pg_backend_pid()"
         )
         await steps[1]
-        changed = MailboxChanged(get_account_feed_id(self.account), ModSeq(0))
+        changed = AccountChanged(self.account)
         self.assertEqual(events, [[changed, FeedLost(), FeedLost()]] * 2)
         self.assertTrue(self.one.feed.is_connected)

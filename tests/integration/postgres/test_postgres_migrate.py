@@ -165,10 +165,15 @@ class MigrateTests(unittest.TestCase):
 
     async def test_previous_release_is_shut_out_when_its_last_server_has_stopped(self) -> None:
         feed = self.connect_server("/* knows teams */")
-        await migrate.migrate_database(self.settings, reactor)
+        # Release 1.0 has schema 103, and 1.1 has 113.
+        deltas = migrate.load_deltas()
+        await self.run_with(deltas[:113])
         self.assertEqual(self.sql(migrate.READ_FORMAT_DELTA), [(103,)])
+        feed.execute("LISTEN /* schema 113 */ sora")
+        await self.run_with(deltas)
+        self.assertEqual(self.sql(migrate.READ_FORMAT_DELTA), [(113,)])
         feed.execute(database_feed._LISTEN)
-        await migrate.migrate_database(self.settings, reactor)
+        await self.run_with(deltas)
         self.assertEqual(self.sql(migrate.READ_FORMAT_DELTA), [(ALL[-1],)])
 
     async def test_database_with_a_part_of_a_dump_is_refused(self) -> None:

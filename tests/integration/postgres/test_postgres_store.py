@@ -11,7 +11,7 @@ from twisted.internet.defer import CancelledError, Deferred, fail
 from sora.aio import gather, sleep
 from sora.core.criteria import AllMessages, SearchCriteria
 from sora.core.errors import Busy, DatabaseUnavailable, LimitReached, NoSuchAccount, NoSuchMailbox
-from sora.core.events import FeedLost, MailboxChanged
+from sora.core.events import FeedEvent, FeedLost
 from sora.core.flags import ANSWERED, DELETED, FLAGGED, SEEN, FlagChangeMode
 from sora.core.ids import AccountId, MailboxId, ModSeq, Uid
 from sora.storage.interfaces.model import (
@@ -189,7 +189,7 @@ class ParallelTests(StoreTests):
         stores = await self.open_stores(3)
         seen: list[list[int]] = []
 
-        def watch(event: MailboxChanged | FeedLost) -> None:
+        def watch(event: FeedEvent) -> None:
             seen.append([])
 
         self.store.feed.subscribe(self.inbox, watch)
@@ -466,7 +466,7 @@ class FeedTests(StoreTests):
         events: list[object] = []
         wake: list[Deferred[None]] = []
 
-        def record_event(event: MailboxChanged | FeedLost) -> None:
+        def record_event(event: FeedEvent) -> None:
             events.append(event)
             if wake:
                 wake.pop().callback(None)
@@ -501,7 +501,7 @@ class FeedTests(StoreTests):
         heard: set[MailboxId] = set()
         done: Deferred[None] = Deferred()
 
-        def record_event(event: MailboxChanged | FeedLost) -> None:
+        def record_event(event: FeedEvent) -> None:
             heard.add(event.mailbox)
             if len(heard) == 400:
                 done.callback(None)
@@ -516,7 +516,7 @@ class FeedTests(StoreTests):
         heard: list[int] = []
         waiting: list[Deferred[None]] = []
 
-        def record_event(event: MailboxChanged | FeedLost) -> None:
+        def record_event(event: FeedEvent) -> None:
             heard.append(event.modseq)
             if heard[-1] % 2 and waiting:
                 waiting.pop().callback(None)

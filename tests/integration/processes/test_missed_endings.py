@@ -3,7 +3,7 @@
 from sora.app.wiring.servers import MailListeners
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.postgres.feed.database_feed import PostgresFeed
-from sora.storage.postgres.feed.listeners import parse_changes
+from sora.storage.postgres.feed.notices import parse_notices
 from tests.integration.serving import ServiceTests, in_thread
 from tests.long import long_test
 
@@ -48,4 +48,4 @@ class MissedEndingTests(ServiceTests):
 
     def test_postgresql_notification_with_an_unknown_payload_is_ignored(self) -> None:
         payloads = ("hello", "", "7", "1:2:3:4", "1:2,-3:0:-4")
-        self.assertEqual(list(map(parse_changes, payloads)), [[], [], [], [], [[1, 2], [-3, 0, -4]]])
+        self.assertEqual(list(map(parse_notices, payloads)), [[], [], [], [], [[1, 2], [-3, 0, -4]]])

@@ -13,8 +13,8 @@ from sora.auth.sessions import is_session_token
 from sora.auth.sign_in_reception import SignInRefused
 from sora.auth.tokens import TokenIdentity
 from sora.core.errors import AddressPassesOn, AuthenticationFailed
-from sora.core.events import END_CONNECTIONS, PASSWORD_REVOKED, MailboxChanged
-from sora.core.ids import MailboxId, ModSeq
+from sora.core.events import AccountChanged, AccountLeftCell, PasswordRevoked, SignInsEnded
+from sora.core.ids import AccountId
 from sora.mail.address_directory import assign_addresses
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.credentials import NewCredential
@@ -135,9 +135,14 @@ class EndedSignInTests(LoginTestCase):
         self.assertEqual(list(map(is_session_token, [*tokens, "opaque"])), [True, False, False])
 
     def test_notice_ends_only_older_sign_ins_or_those_of_its_password(self) -> None:
-        for reader, modseq, expected in (
-            *((END_CONNECTIONS, 11, True), (END_CONNECTIONS, 10, False), (END_CONNECTIONS, 0, True)),
-            *((END_CONNECTIONS, 1, True), (PASSWORD_REVOKED, 7, True), (PASSWORD_REVOKED, 11, False), (None, 7, False)),
+        account = AccountId(1)
+        for notice, expected in (
+            (SignInsEnded(account, 11), True),
+            (SignInsEnded(account, 10), False),
+            (SignInsEnded(account, None), True),
+            (AccountLeftCell(account), True),
+            (PasswordRevoked(account, 7), True),
+            (PasswordRevoked(account, 11), False),
+            (AccountChanged(account), False),
         ):
-            notice = MailboxChanged(MailboxId(-1), ModSeq(modseq), reader)
             self.assertEqual(notice.ends_sign_in(10, 7), expected, notice)

@@ -5,6 +5,7 @@ from twisted.internet.task import Clock
 from twisted.trial import unittest
 
 from sora.core.errors import Temporary
+from sora.core.events import get_objects_feed_id
 from sora.jobs import changed_mailboxes
 from sora.jobs.changed_mailboxes import FULL_INTERVAL, ChangedMailboxes
 from sora.storage.interfaces.model import RecentChanges
@@ -40,6 +41,7 @@ class ChangedMailboxesTests(unittest.SynchronousTestCase):
         self.look()
         self.feed.notify(7, 1)
         self.feed.notify(-3, 0)
+        self.feed.notify(get_objects_feed_id(3), 0)
         self.clock.advance(5)
         changes = RecentChanges((7,), 5)
         self.assertEqual([self.look("work"), self.look(), self.look()], [changes, changes, RecentChanges((), 0)])

@@ -18,8 +18,8 @@ from sora.auth.login import SignedIn
 from sora.auth.sign_in_gate import SignInGate
 from sora.core import limits
 from sora.core.errors import AuthenticationFailed, AuthorizationFailed, SoraError
-from sora.core.events import END_CONNECTIONS, MailboxChanged
-from sora.core.ids import AccountId, MailboxId, ModSeq
+from sora.core.events import SignInsEnded
+from sora.core.ids import AccountId
 from sora.core.origin import ForwardedOrigin
 from sora.net.client_connection import SIGN_IN_GRACE, ClientConnection, ClientConnectionFactory
 from sora.net.connection_limits import CloseReason, ConnectionLimits, TrustedProxies
@@ -555,7 +555,7 @@ class ClientConnectionTests(SynchronousTestCase):
         for toy, name in ((ann, "ann"), (busy, "ann"), (bob, "robert")):
             self.exchange(toy, b"pass %b secret" % name.encode())
         self.exchange(busy, b"wait")
-        self.factory.close_ended_connections(AccountId(3), MailboxChanged(MailboxId(-3), ModSeq(2), END_CONNECTIONS))
+        self.factory.close_ended_connections(SignInsEnded(AccountId(3), generation=2))
         self.assertTrue(ann[1].value().endswith(b"bye ENDED\n") and ann[1].disconnecting)
         self.assertFalse(busy[1].disconnecting or bob[1].disconnecting)
         busy[0].gate_of_wait.callback(None)

@@ -4,17 +4,27 @@ One listener saves work: to wake every process for each change would add up to a
 which hardly ever concerns any client but its author.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from twisted.internet.interfaces import IDelayedCall
 
 from sora.aio import Reactor
-from sora.core.events import DESCRIPTIONS_CHANGED, FeedLost, FeedUrgency, MailboxChanged, find_objects_account
+from sora.core.events import (
+    DescriptionsChanged,
+    FeedEvent,
+    FeedLost,
+    FeedUrgency,
+    MailboxChanged,
+    ObjectsChanged,
+    SearchTextChanged,
+    get_objects_feed_id,
+)
 from sora.mail.searching.shared_search_cache import SharedSearchCache
 from sora.storage.postgres.connection.change_page import ChangePage, get_entry_index
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.feed.database_feed import PostgresFeed
+from sora.storage.postgres.feed.notices import format_notice
 
 LATE_DELAY: Final = 0.25
 """Seconds after which processes hear of changed messages if none of their clients waits for such news."""
@@ -44,12 +54,12 @@ class SharedFeedListener:
         if settings == self._settings:
             return
         feed = PostgresFeed(settings, self._reactor, self._change_page)
-        feed.subscribe_to_all(self.forward_change)
+        feed.forward_notices(self.forward_change)
         await feed.start()
         before, self._feed, self._settings = self._feed, feed, settings
         if before is not None:
             await before.stop()
-            self.forward_change(FeedLost())
+            self.forward_change((), FeedLost())
 
     async def stop(self) -> None:
         """Close the connection to the database."""
@@ -71,35 +81,37 @@ class SharedFeedListener:
         del self._senders[slot]
         self._late_changes.pop(slot, None)
 
-    def forward_change(self, event: MailboxChanged | FeedLost) -> None:
-        """Send a change to the processes that it concerns."""
+    def forward_change(self, notice: Sequence[int], event: FeedEvent) -> None:
+        """Send a notice to the processes that its event concerns. It stays as it is, because they may be newer."""
         # First drop cached results, so that a process that hears of the change cannot read outdated ones.
-        if isinstance(event, FeedLost):
-            self._search_cache.renew_edition(None)
-            self._send_to_all(b"")
-            return
-        mailbox, modseq, reader = event.mailbox, event.modseq, event.reader
-        if (uid := event.changed_text) is not None:
-            self._search_cache.record_changed_text(mailbox, uid)
-        elif reader == DESCRIPTIONS_CHANGED:
-            self._search_cache.renew_edition(mailbox)
-        is_about_objects = find_objects_account(mailbox) is not None
-        if reader is not None or mailbox <= 0 or (modseq == 0 and not is_about_objects):
-            self._send_to_all(
-                b"%d:%d" % (mailbox, modseq) if reader is None else b"%d:%d:%d" % (mailbox, modseq, reader)
-            )
-            return
-        entry, change = get_entry_index(mailbox), b"%d:%d" % (mailbox, modseq)
+        match event:
+            case FeedLost():
+                self._search_cache.renew_edition(None)
+            case DescriptionsChanged(mailbox):
+                self._search_cache.renew_edition(mailbox)
+            case SearchTextChanged(mailbox, uid):
+                self._search_cache.record_changed_text(mailbox, uid)
+        change = format_notice(notice)
+        match event:
+            case MailboxChanged(mailbox, reader=None):
+                self._send_to_watchers(mailbox, change, may_send_late=True)
+            case ObjectsChanged(account):
+                self._send_to_watchers(get_objects_feed_id(account), change, may_send_late=False)
+            case _:
+                self._send_to_all(change)
+
+    def _send_to_watchers(self, feed_id: int, change: bytes, *, may_send_late: bool) -> None:
+        entry = get_entry_index(feed_id)
         # The process that made the change has told its own clients.
-        writer = self._change_page.find_writer_slot(mailbox)
+        writer = self._change_page.find_writer_slot(feed_id)
         for slot, send in self._senders.items():
             if slot == writer:
                 continue
             urgency, is_watched = self._change_page.get_watches(slot, entry)
             if is_watched or urgency == _URGENT:
                 send(change)
-            elif urgency and not is_about_objects:
-                self._late_changes.setdefault(slot, {})[mailbox] = change
+            elif urgency and may_send_late:
+                self._late_changes.setdefault(slot, {})[feed_id] = change
         if self._late_changes and self._timer is None:
             self._timer = self._reactor.callLater(LATE_DELAY, self._send_late_changes)
 

@@ -25,14 +25,17 @@ from sora.config.model import Configuration
 from sora.config.servers import METRICS, USER_API, ServerSection
 from sora.core import limits
 from sora.core.events import (
-    BACKEND_CHANGED,
-    DESCRIPTIONS_CHANGED,
-    END_CONNECTIONS,
-    PASSWORD_REVOKED,
+    AccountFeedEvent,
+    AccountLeftCell,
+    BackendChanged,
+    DescriptionsChanged,
+    FeedEvent,
     FeedLost,
     FeedUrgency,
-    MailboxChanged,
-    find_feed_account,
+    ManyAccountsChanged,
+    PasswordRevoked,
+    SearchTextChanged,
+    SignInsEnded,
 )
 from sora.core.ids import AccountId
 from sora.core.listening import TcpAddress, parse_address
@@ -195,30 +198,33 @@ class MailListeners(ProxyListeners):
         if self._threads.started:
             self._threads.stop()
 
-    def _handle_change(self, event: MailboxChanged | FeedLost) -> None:
+    def _handle_change(self, event: FeedEvent) -> None:
         """Drop cached data of accounts that changed and of messages that were parsed again.
 
         After a lost connection to the feed all cached data is dropped, because changes may have been missed.
         """
-        if isinstance(event, FeedLost):
-            self._forget_sign_ins(None)
-            if self.services.store.feed.is_connected:
-                self._recheck_assigned_accounts()
-                self._missed_endings.start(has_cells=self.cell_routes is not None)
-            self.services.forget_descriptions(None)
-            return
-        account = find_feed_account(event.mailbox)
-        if account is not None:
-            self._forget_sign_ins(account)
-            if event.reader in (END_CONNECTIONS, PASSWORD_REVOKED):
+        match event:
+            case FeedLost():
+                self._forget_sign_ins(None)
+                if self.services.store.feed.is_connected:
+                    self._recheck_assigned_accounts()
+                    self._missed_endings.start(has_cells=self.cell_routes is not None)
+                self.services.forget_descriptions(None)
+            case SignInsEnded(account) | AccountLeftCell(account) | PasswordRevoked(account):
+                self._forget_sign_ins(account)
                 for factory in self.find_factories():
-                    factory.close_ended_connections(account, event)
-            elif event.reader == BACKEND_CHANGED and self.assigned_accounts is not None:
+                    factory.close_ended_connections(event)
+            case BackendChanged(account) if self.assigned_accounts is not None:
+                self._forget_sign_ins(account)
                 self.assigned_accounts.end_routes(account)
-        elif (uid := event.changed_text) is not None:
-            self.services.searcher.forget_text(event.mailbox, uid)
-        elif event.reader == DESCRIPTIONS_CHANGED:
-            self.services.forget_descriptions(event.mailbox)
+            case AccountFeedEvent(account):
+                self._forget_sign_ins(account)
+            case ManyAccountsChanged():
+                self.authenticator.count_account_change()
+            case SearchTextChanged(mailbox, uid):
+                self.services.searcher.forget_text(mailbox, uid)
+            case DescriptionsChanged(mailbox):
+                self.services.forget_descriptions(mailbox)
 
     def _recheck_assigned_accounts(self) -> None:
         """Close the connections of accounts that have moved to another backend meanwhile."""

@@ -11,7 +11,7 @@ from twisted.logger import Logger
 from sora.aio import start
 from sora.core import flags
 from sora.core.errors import SoraError
-from sora.core.events import SCRIPT_CHANGED, FeedLost, FeedUrgency, MailboxChanged
+from sora.core.events import EventScriptChanged, FeedEvent, FeedLost, FeedUrgency
 from sora.core.flags import FlagChangeMode
 from sora.core.ids import MailboxId
 from sora.core.mailbox.version import MailboxVersion, find_positions
@@ -50,12 +50,12 @@ class MailboxEventRecorder:
             self._unfollow()
             self._unfollow = None
 
-    def _on_feed_event(self, event: MailboxChanged | FeedLost) -> None:
+    def _on_feed_event(self, event: FeedEvent) -> None:
         if isinstance(event, FeedLost):
             self._change_count += 1
             self._scripted_mailboxes = None
             start(self._reload_all())
-        elif event.reader == SCRIPT_CHANGED:
+        elif isinstance(event, EventScriptChanged):
             start(self.reload_mailbox(event.mailbox))
 
     async def _reload_all(self) -> None:

@@ -17,7 +17,7 @@ from twisted.python.failure import Failure
 from sora.aio import SharedResult, start
 from sora.core import limits
 from sora.core.errors import NoSuchMailbox, SoraError
-from sora.core.events import FeedLost, MailboxChanged
+from sora.core.events import FeedEvent, FeedLost, MailboxChanged, MailboxInvalidated
 from sora.core.ids import AccountId, ModSeq, Uid
 from sora.core.mailbox.version import MailboxVersion
 from sora.storage.interfaces.mail_store import ChangeFeed, MailboxStore, UnchangedCheck
@@ -371,16 +371,15 @@ class MailboxState:
             self.is_deleted = True
             self._notify_listeners()
 
-    def _on_feed_event(self, event: MailboxChanged | FeedLost) -> None:
-        if isinstance(event, MailboxChanged) and event.modseq:
-            if not event.concerns(self.reader):
-                return
-            self._announced_modseq = max(self._announced_modseq, event.modseq)
-            # A running query may already include this change.
-            if not self._running:
-                self._refresh_if_behind()
-        else:
-            self.refresh_in_background()
+    def _on_feed_event(self, event: FeedEvent) -> None:
+        match event:
+            case MailboxChanged(modseq=modseq) if event.concerns(self.reader):
+                self._announced_modseq = max(self._announced_modseq, modseq)
+                # A running query may already include this change.
+                if not self._running:
+                    self._refresh_if_behind()
+            case MailboxInvalidated() | FeedLost():
+                self.refresh_in_background()
 
     def _refresh_if_behind(self) -> None:
         """Refresh if a newer MODSEQ was announced, unless the answer to a running write may bring it."""

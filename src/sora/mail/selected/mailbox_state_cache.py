@@ -12,7 +12,7 @@ import attrs
 
 from sora.core import limits
 from sora.core.errors import NoSuchMailbox
-from sora.core.events import FeedLost, MailboxChanged
+from sora.core.events import FeedEvent, FeedLost, MailboxChanged, MailboxInvalidated
 from sora.core.ids import AccountId, MailboxId, ModSeq
 from sora.core.mailbox.version import MailboxVersion
 from sora.core.rights import ALL_RIGHTS, Rights
@@ -182,19 +182,22 @@ class _FeedBacklog:
     def __init__(self, feed: ChangeFeed, reader: AccountId | None) -> None:
         self._reader = reader
         self._newest: dict[MailboxId, int] = {}
+        self._invalidated: set[MailboxId] = set()
         self._lost = False
         self.stop = feed.subscribe_to_all(self._on_feed_event)
 
-    def _on_feed_event(self, event: MailboxChanged | FeedLost) -> None:
-        if not isinstance(event, MailboxChanged):
-            self._lost = True
-        elif event.concerns(self._reader):
-            self._newest[event.mailbox] = event.modseq
+    def _on_feed_event(self, event: FeedEvent) -> None:
+        match event:
+            case MailboxChanged(mailbox, modseq) if event.concerns(self._reader):
+                self._newest[mailbox] = max(modseq, self._newest.get(mailbox, 0))
+            case MailboxInvalidated(mailbox):
+                self._invalidated.add(mailbox)
+            case FeedLost():
+                self._lost = True
 
     def has_newer(self, mailbox: MailboxId, modseq: int) -> bool:
         """Return whether the mailbox may have changed or been deleted after `modseq`."""
-        newest_modseq = self._newest.get(mailbox)
-        return self._lost or (newest_modseq is not None and (newest_modseq > modseq or not newest_modseq))
+        return self._lost or mailbox in self._invalidated or self._newest.get(mailbox, 0) > modseq
 
 
 class MailboxStateCache:

@@ -5,7 +5,7 @@ from typing import Self
 
 from sora import aio
 from sora.auth.login import SignedIn
-from sora.core.events import FeedLost, MailboxChanged
+from sora.core.events import AccountFeedEvent, FeedEvent
 from sora.core.ids import MailboxId
 from sora.self_service.caller import SignedInCaller
 from sora.storage.interfaces.mail_store import ChangeFeed
@@ -14,7 +14,7 @@ from sora.storage.interfaces.mail_store import ChangeFeed
 class FeedSubscriptions:
     """The subscriptions of one listener to mailboxes and accounts of the change feed."""
 
-    def __init__(self, feed: ChangeFeed, listener: Callable[[MailboxChanged | FeedLost], None]) -> None:
+    def __init__(self, feed: ChangeFeed, listener: Callable[[FeedEvent], None]) -> None:
         self._feed = feed
         self._listener = listener
         self._unsubscribers: dict[MailboxId, Callable[[], None]] = {}
@@ -74,7 +74,7 @@ class FollowingClient:
         if not self._wake_signal.is_done:
             self._wake_signal.fire(None)
 
-    def end_if_concerned(self, notice: MailboxChanged) -> None:
+    def end_if_concerned(self, notice: AccountFeedEvent) -> None:
         """Let the client connect again if a notice about its account ends its sign-in."""
         holder = self._user.holder
         self.is_ended = self.is_ended or notice.ends_sign_in(holder.generation, holder.credential)

@@ -12,7 +12,16 @@ import attrs
 
 from sora.core import limits
 from sora.core.errors import SoraError
-from sora.core.events import EVERYONE_FEED_ID, FeedLost, MailboxChanged, get_account_feed_id
+from sora.core.events import (
+    EVERYONE_FEED_ID,
+    AccountChanged,
+    FeedEvent,
+    FeedLost,
+    MailboxChanged,
+    MailboxInvalidated,
+    ManyAccountsChanged,
+    get_account_feed_id,
+)
 from sora.core.ids import AccountId, MailboxId, ModSeq
 from sora.core.mailbox.view import ExpungePolicy
 from sora.observe.server_metrics import NOTIFY_FETCH, NOTIFY_LIST, NOTIFY_METADATA, NOTIFY_OVERFLOWS, NOTIFY_STATUS
@@ -176,17 +185,18 @@ class NotifyWatch:
         for mailbox in feed_ids - self._subscriptions.keys():
             self._subscriptions[mailbox] = feed.subscribe(mailbox, self._on_feed_event)
 
-    def _on_feed_event(self, event: MailboxChanged | FeedLost) -> None:
-        if isinstance(event, MailboxChanged) and event.modseq:
-            if not event.concerns(self.session.signed_in_user.account):
+    def _on_feed_event(self, event: FeedEvent) -> None:
+        match event:
+            case MailboxChanged(mailbox, modseq) if event.concerns(self.session.signed_in_user.account):
+                row = self._known_rows.get(mailbox)
+                if row is not None and row.highest_modseq > modseq:
+                    return
+                # Annotations change without a new modseq.
+                self._annotations_changed |= row is not None and row.highest_modseq == modseq
+            case MailboxInvalidated() | AccountChanged() | ManyAccountsChanged() | FeedLost():
+                self._annotations_changed = True
+            case _:
                 return
-            row = self._known_rows.get(event.mailbox)
-            if row is not None and row.highest_modseq > event.modseq:
-                return
-            # Annotations change without a new modseq.
-            self._annotations_changed |= row is not None and row.highest_modseq == event.modseq
-        else:
-            self._annotations_changed = True
         self._has_news = True
         self.session.wake()
 

@@ -17,7 +17,15 @@ from twisted.logger import Logger
 from sora import aio
 from sora.core.compact_numbers import decode_numbers, encode_numbers
 from sora.core.errors import AuthenticationFailed, NoSuchMailbox, SoraError
-from sora.core.events import FeedLost, MailboxChanged, get_account_feed_id
+from sora.core.events import (
+    AccountFeedEvent,
+    FeedEvent,
+    FeedLost,
+    MailboxChanged,
+    MailboxFeedEvent,
+    MailboxInvalidated,
+    get_account_feed_id,
+)
 from sora.core.ids import MailboxId, ModSeq
 from sora.rest.json_values import to_json_value
 from sora.rest.operation import OperationList, OperationRequest, query
@@ -175,10 +183,16 @@ class UserEventStream(FollowingClient):
     async def _reload_mailboxes(self) -> None:
         """Read the list of mailboxes, and subscribe to changes of the readable ones."""
         services, account = self._services, self.account
-        changed_meanwhile: set[MailboxId | None] = set()
-        stop = services.mailbox_states.feed.subscribe_to_all(
-            lambda event: changed_meanwhile.add(getattr(event, "mailbox", None))
-        )
+        changed_meanwhile: set[MailboxId] = set()
+        was_feed_lost = False
+
+        def note_event(event: FeedEvent) -> None:
+            nonlocal was_feed_lost
+            was_feed_lost |= isinstance(event, FeedLost)
+            if isinstance(event, MailboxFeedEvent):
+                changed_meanwhile.add(event.mailbox)
+
+        stop = services.mailbox_states.feed.subscribe_to_all(note_event)
         try:
             listing = await services.mailboxes.list_mailboxes(account)
             rows = {row.id: row for row in listing.mailboxes if "r" in row.rights}
@@ -195,24 +209,25 @@ class UserEventStream(FollowingClient):
             del self._known_mailboxes[stale_id]
         # Changes during the query may be missing in its result.
         self._changed_mailboxes.update(
-            self._known_mailboxes if None in changed_meanwhile else self._known_mailboxes.keys() & changed_meanwhile
+            self._known_mailboxes if was_feed_lost else self._known_mailboxes.keys() & changed_meanwhile
         )
 
-    def _on_feed_event(self, event: MailboxChanged | FeedLost) -> None:
-        if isinstance(event, FeedLost):
-            self._names_changed = True
-            self._changed_mailboxes.update(self._known_mailboxes)
-        elif event.mailbox == get_account_feed_id(self.account):
-            self._names_changed = True
-            # After a reload of the configuration, only this code clears the sessions that this stream uses.
-            self._services.sessions.forget_account(self.account)
-            self.end_if_concerned(event)
-        elif not event.modseq:
-            self._names_changed = True
-        elif event.concerns(self.account):
-            self._changed_mailboxes.add(event.mailbox)
-        else:
-            return
+    def _on_feed_event(self, event: FeedEvent) -> None:
+        match event:
+            case FeedLost():
+                self._names_changed = True
+                self._changed_mailboxes.update(self._known_mailboxes)
+            case AccountFeedEvent(account) if account == self.account:
+                self._names_changed = True
+                # After a reload of the configuration, only this code clears the sessions that this stream uses.
+                self._services.sessions.forget_account(account)
+                self.end_if_concerned(event)
+            case MailboxInvalidated():
+                self._names_changed = True
+            case MailboxChanged(mailbox) if event.concerns(self.account):
+                self._changed_mailboxes.add(mailbox)
+            case _:
+                return
         self.wake()
 
     async def _read_changes(self, id: MailboxId, known: _KnownMailbox) -> MailboxChangeEvent | None:

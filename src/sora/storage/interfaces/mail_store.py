@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, 
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
 from sora.core.criteria import SearchCriteria
-from sora.core.events import FeedLost, FeedUrgency, MailboxChanged
+from sora.core.events import FeedEvent, FeedUrgency
 from sora.core.ids import AccountId, BodyId, MailboxId, ModSeq, Uid
 from sora.core.ordering import Order
 from sora.storage.interfaces.accounts import AccountChangeScope, AccountStore
@@ -431,16 +431,14 @@ class BodyStore(Protocol):
 class ChangeFeed(Protocol):
     """Notifications about committed changes of all processes. Each process has one connection at most."""
 
-    def subscribe(
-        self, mailbox: MailboxId, listener: Callable[[MailboxChanged | FeedLost], None]
-    ) -> Callable[[], None]:
+    def subscribe(self, mailbox: MailboxId, listener: Callable[[FeedEvent], None]) -> Callable[[], None]:
         """Call `listener` for each change of a mailbox and when the feed is lost.
 
         Returns the function to unsubscribe.
         """
 
     def subscribe_to_all(
-        self, listener: Callable[[MailboxChanged | FeedLost], None], *, urgency: FeedUrgency = FeedUrgency.AT_ONCE
+        self, listener: Callable[[FeedEvent], None], *, urgency: FeedUrgency = FeedUrgency.AT_ONCE
     ) -> Callable[[], None]:
         """Call `listener` for each change of any mailbox and when the feed is lost.
 

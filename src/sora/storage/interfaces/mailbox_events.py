@@ -65,7 +65,7 @@ class MailboxEventStore(Protocol):
     def find_scripted_mailboxes(self, mailbox: MailboxId | None = None) -> "Deferred[dict[MailboxId, bool]]":
         """Return the mailboxes with the annotation `SCRIPT_ENTRY`, or whether one mailbox has it.
 
-        The change feed announces changes of the annotation with the reader `core.events.SCRIPT_CHANGED`.
+        The change feed announces changes of the annotation as `EventScriptChanged`.
         """
 
     def add(
@@ -73,8 +73,7 @@ class MailboxEventStore(Protocol):
     ) -> "Deferred[None]":
         """Queue an event if the mailbox names a script that its owner has. Without a name, `fallback` is the script.
 
-        The change feed announces the event as a change of the mailbox, with the marker `core.events.EVENT_QUEUED` in
-        the field that otherwise names a reader.
+        The change feed announces the event as `ScriptEventQueued`.
         """
 
     def claim(self, limit: int, lease: float) -> "Deferred[list[MailboxEvent]]":

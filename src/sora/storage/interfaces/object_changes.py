@@ -30,7 +30,7 @@ class ObjectChanges:
 class ObjectChangeLog(Protocol):
     """The log of changes.
 
-    The change feed announces changes as changes of the mailbox `core.events.get_objects_feed_id(account)`.
+    The change feed announces changes as `ObjectsChanged`.
     """
 
     def read_states(self, account: AccountId) -> "Deferred[Mapping[str, int]]":

@@ -1,7 +1,6 @@
 """Tests of `sora-admin connections`."""
 
-from sora.core.events import END_CONNECTIONS, MailboxChanged, get_account_feed_id
-from sora.core.ids import ModSeq
+from sora.core.events import SignInsEnded
 from tests.unit.admin.test_cli import USER, CliTestCase
 
 
@@ -15,5 +14,5 @@ class KickTests(CliTestCase):
         self.run_ok("connections", "kick", "--user", USER)
         account = self.successResultOf(self.storage.store.accounts.read_account(USER)).id
         generation = self.successResultOf(self.storage.store.accounts.find_login_account(USER)).generation
-        self.assertEqual(heard, [MailboxChanged(get_account_feed_id(account), ModSeq(generation), END_CONNECTIONS)])
+        self.assertEqual(heard, [SignInsEnded(account, generation)])
         self.assertEqual(self.admin("connections", "kick", "--user", "nobody@example.org").exit_code, 1)

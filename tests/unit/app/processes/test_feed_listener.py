@@ -9,19 +9,14 @@ from twisted.internet.task import Clock
 from twisted.trial import unittest
 
 from sora.app.processes.feed_listener import LATE_DELAY, SharedFeedListener
-from sora.core.events import (
-    DESCRIPTIONS_CHANGED,
-    FeedLost,
-    FeedUrgency,
-    MailboxChanged,
-    get_account_feed_id,
-    get_objects_feed_id,
-)
-from sora.core.ids import AccountId, MailboxId, ModSeq
+from sora.core.events import FeedLost, FeedUrgency, get_account_feed_id, get_objects_feed_id
+from sora.core.ids import AccountId, MailboxId
 from sora.mail.searching.shared_search_cache import MEMORY_SIZE, SharedSearchCache
 from sora.storage.postgres.connection.change_page import ChangePage, create_page
 from sora.storage.postgres.feed.forwarded_feed import ForwardedFeed
+from sora.storage.postgres.feed.notices import decode_notice
 
+DESCRIPTIONS_CODE = -1
 INBOX = MailboxId(7)
 OTHER = MailboxId(8)
 
@@ -59,11 +54,10 @@ class FeedForwardingTests(unittest.SynchronousTestCase):
     def process(self) -> FakeProcess:
         return FakeProcess(self.listener, self.descriptor)
 
-    def announce_change(self, mailbox: int, modseq: int, reader: int | None = None) -> None:
+    def announce_change(self, mailbox: int, modseq: int, *code: int) -> None:
         """Have PostgreSQL announce a change."""
         self.board.write_modseq(mailbox, modseq)
-        whose = None if reader is None else AccountId(reader)
-        self.listener.forward_change(MailboxChanged(MailboxId(mailbox), ModSeq(modseq), whose))
+        self.listener.forward_change((mailbox, modseq, *code), decode_notice(mailbox, modseq, *code))
 
     def test_mailbox_change_is_forwarded_only_to_processes_that_watch_the_mailbox(self) -> None:
         cancel = self.one.feed.subscribe(INBOX, self.one.events.append)
@@ -105,9 +99,13 @@ class FeedForwardingTests(unittest.SynchronousTestCase):
         self.announce_change(get_account_feed_id(AccountId(3)), 0)
         self.announce_change(0, 0)
         self.announce_change(INBOX, 5, -1)
-        self.listener.forward_change(FeedLost())
+        self.listener.forward_change((), FeedLost())
         self.assertEqual(self.one.received, ["7:0", "-3:0", "0:0", "7:5:-1", ""])
         self.assertEqual(self.one.received, self.other.received)
+
+    def test_notice_with_the_code_of_a_newer_release_is_forwarded_unchanged(self) -> None:
+        self.announce_change(-3, 8, -99)
+        self.assertEqual(self.one.received, ["-3:8:-99"])
 
     def test_jmap_object_changes_are_announced_only_to_processes_that_subscribed_to_the_account(self) -> None:
         objects = get_objects_feed_id(AccountId(3))
@@ -133,8 +131,8 @@ class FeedForwardingTests(unittest.SynchronousTestCase):
 
         record_editions(None)
         self.one.feed.subscribe_to_all(record_editions, urgency=FeedUrgency.NEVER)
-        self.announce_change(INBOX, 5, DESCRIPTIONS_CHANGED)
-        self.listener.forward_change(FeedLost())
+        self.announce_change(INBOX, 5, DESCRIPTIONS_CODE)
+        self.listener.forward_change((), FeedLost())
         before, described, lost = editions
         self.assertNotEqual(described[0], before[0])
         self.assertEqual(described[1], before[1])
@@ -143,7 +141,7 @@ class FeedForwardingTests(unittest.SynchronousTestCase):
     def test_changed_text_is_listed_in_the_same_edition(self) -> None:
         inbox = SimpleNamespace(id=INBOX, uid_validity=1)
         before = self.findings.find_edition(inbox)
-        self.announce_change(INBOX, -5, DESCRIPTIONS_CHANGED)
+        self.announce_change(INBOX, -5, DESCRIPTIONS_CODE)
         after = self.findings.find_edition(inbox)
         self.assertEqual((after, after.list_changed_texts(before.text_changes)), (before, {5}))
 

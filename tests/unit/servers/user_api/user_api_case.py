@@ -20,7 +20,7 @@ from sora.auth.sessions import TokenSessions, TokenSigningKey
 from sora.auth.sign_in_gate import SignInGate
 from sora.auth.throttle import SignInThrottle, ThrottleRules
 from sora.config.sharing import SharedMailboxesSection
-from sora.core.events import FeedLost, MailboxChanged, find_feed_account
+from sora.core.events import AccountFeedEvent, FeedEvent
 from sora.core.rights import RightsEdit, parse_right_words
 from sora.mail.filtering.compiled_scripts import ScriptPrograms, ScriptUseCases
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
@@ -94,12 +94,11 @@ class UserApiTestCase(unittest.SynchronousTestCase):
         self.factory = UserApiFactory(UserApi(calls, HttpConnectionLimits(LOOPBACK, 50), self.services), self.clock)
         self._token: str | None = None
 
-    def handle_feed_event(self, event: MailboxChanged | FeedLost) -> None:
+    def handle_feed_event(self, event: FeedEvent) -> None:
         """Invalidate the caches of a changed account, as the server does."""
-        account = None if isinstance(event, FeedLost) else find_feed_account(event.mailbox)
-        if account is not None:
-            self.accounts.forget(account)
-            self.factory.forget_sessions(account)
+        if isinstance(event, AccountFeedEvent):
+            self.accounts.forget(event.account)
+            self.factory.forget_sessions(event.account)
 
     def make_services(self) -> UserServices:
         store, objects = self.store, MemoryObjects(self.clock)

@@ -13,8 +13,15 @@ from sora import aio
 from sora.core.errors import SoraError
 from sora.core.events import (
     EVERYONE_FEED_ID,
+    AccountChanged,
+    AccountFeedEvent,
+    FeedEvent,
     FeedLost,
     MailboxChanged,
+    MailboxInvalidated,
+    ManyAccountsChanged,
+    ObjectsChanged,
+    PushSubscribed,
     get_account_feed_id,
     get_objects_feed_id,
 )
@@ -88,8 +95,6 @@ class AccountFollower:
         self._quotas: PresentQuotas | None = None
         self._object_states: States = {}
         """The states of `OBJECT_TYPES`."""
-        self._object_feeds = {get_objects_feed_id(account)}
-        """The accounts for which changes of these objects are logged, as the change feed calls them."""
         self._are_objects_outdated = True
         self._is_outdated = False
         self._read_at = 0.0
@@ -116,14 +121,19 @@ class AccountFollower:
             text = self._shared_texts[key] = make()
         return text
 
-    def _on_feed_event(self, event: MailboxChanged | FeedLost) -> None:
-        if isinstance(event, FeedLost) or event.mailbox in self._object_feeds:
-            self._are_objects_outdated = True
-        elif event.mailbox == get_account_feed_id(self._account):
-            for listener in list(self.listeners):
-                listener.handle_account_change(event)
-        elif not event.concerns(self._account):
-            return
+    def _on_feed_event(self, event: FeedEvent) -> None:
+        match event:
+            case FeedLost() | ObjectsChanged() | PushSubscribed():
+                self._are_objects_outdated = True
+            case AccountFeedEvent(account) if account == self._account:
+                for listener in list(self.listeners):
+                    listener.handle_account_change(event)
+            case MailboxChanged() if event.concerns(self._account):
+                pass
+            case MailboxInvalidated() | AccountChanged() | ManyAccountsChanged():
+                pass
+            case _:
+                return
         self._handle_change()
 
     def _handle_change(self) -> None:
@@ -189,8 +199,7 @@ class AccountFollower:
             states = dict(await self._services.object_changes.read_states(self._account))
             directory = await self._services.sharing.find_directory(self._account)
             if directory is not None:
-                self._object_feeds.add(get_objects_feed_id(directory))
-                self._subscriptions.add(self._object_feeds)
+                self._subscriptions.add([get_objects_feed_id(directory)])
                 principals = await self._services.object_changes.read_states(directory)
                 states["Principal"] = principals.get("Principal", 0)
             self._quotas = await read_quotas(self._services.quotas, self._account, "")
@@ -246,7 +255,7 @@ class StateListener(FollowingClient):
         self._next_check = self._services.clock.seconds() + SIGN_IN_CHECK_INTERVAL
         await self._context.user.confirm_sign_in()
 
-    def handle_account_change(self, notice: MailboxChanged) -> None:
+    def handle_account_change(self, notice: AccountFeedEvent) -> None:
         """Check whether the client may still read."""
         self.end_if_concerned(notice)
         # During this turn, the caches of sign-ins also hear of the change.

@@ -13,7 +13,6 @@ import psycopg2
 from sora.aio import returns_deferred
 from sora.core.account_states import AccountKind, AccountState, derive_state
 from sora.core.errors import AccountExists, Impossible, NoSuchAccount
-from sora.core.events import BACKEND_CHANGED
 from sora.core.ids import AccountId, PermanentId
 from sora.storage.interfaces.accounts import (
     FORMER_PASSWORDS_MAX,
@@ -32,7 +31,6 @@ from sora.storage.postgres.accounts.forward_columns import make_target_parameter
 from sora.storage.postgres.accounts.lookup import ACCOUNT_ROWS, PostgresSignIns
 from sora.storage.postgres.accounts.name_patterns import WRITTEN_NAME, make_name_pattern
 from sora.storage.postgres.connection.statement import SqlStatement, format_integers
-from sora.storage.postgres.feed.database_feed import CHANNEL
 from sora.storage.postgres.limit_warnings import warn_of_limit
 from sora.storage.postgres.rows import make_value
 
@@ -248,19 +246,19 @@ EXCEPT SELECT id FROM accounts AS x
         WHERE id = ANY (%(accounts)s::bigint[])
           AND NOT EXISTS (SELECT FROM absent_accounts AS k WHERE k.account_id = x.id)
 """)
-_SET_BACKEND: Final = SqlStatement(f"""
+_SET_BACKEND: Final = SqlStatement("""
 WITH moved AS (
     UPDATE accounts SET backend = %(backend)s::text WHERE id = %(account)s AND backend <> %(backend)s::text RETURNING id
 )
-SELECT id, (SELECT pg_notify('{CHANNEL}', '-' || id || ':0:{BACKEND_CHANGED}') FROM moved)
+SELECT id, (SELECT announce_backend_changed(id) FROM moved)
   FROM accounts WHERE id = %(account)s
 """)
-_PAUSE: Final = SqlStatement(f"""
+_PAUSE: Final = SqlStatement("""
 WITH paused AS (
     UPDATE accounts SET paused_until = now() + make_interval(secs => %(seconds)s::float8)
      WHERE id = %(account)s AND (paused_until > now() OR NOT %(again)s::boolean) RETURNING id
 )
-SELECT id, (SELECT pg_notify('{CHANNEL}', '-' || id || ':0:{BACKEND_CHANGED}') FROM paused)
+SELECT id, (SELECT announce_backend_changed(id) FROM paused)
   FROM accounts WHERE id = %(account)s
 """)
 _MOVE: Final = SqlStatement(f"""
@@ -272,7 +270,7 @@ WITH moved AS (
     UPDATE mailboxes AS m SET uid_next = uid_next + {UID_GAP} FROM moved
      WHERE m.account_id = moved.id AND %(here)s::boolean
 )
-SELECT pg_notify('{CHANNEL}', '-' || id || ':0:{BACKEND_CHANGED}') FROM moved
+SELECT announce_backend_changed(id) FROM moved
 """)
 _TAKEN: Final = SqlStatement("""
 SELECT a.address, p.address, x.status

@@ -8,7 +8,6 @@ from typing import Any, Final
 
 from sora.aio import returns_deferred
 from sora.core.errors import AuthenticationFailed, LimitReached
-from sora.core.events import PUSH_SUBSCRIBED, get_objects_feed_id
 from sora.core.ids import AccountId, MailboxId
 from sora.storage.interfaces.push_subscriptions import (
     DuePush,
@@ -65,16 +64,16 @@ WITH expired AS (
     INSERT INTO remembered (account_id, key, until)
     SELECT account_id, mark || uuid_send(gen_random_uuid()), now() + interval '1 hour' FROM added, room
 )
-SELECT has_ended, has_room, has_turn, (SELECT announce_to(%(reader)s, %(feed)s, 0)::text FROM added) FROM room
+SELECT has_ended, has_room, has_turn, (SELECT announce_push_subscribed(account_id)::text FROM added) FROM room
 """)
 _LIST: Final = SqlStatement(f"SELECT {_COLUMNS} FROM push_subscriptions AS p WHERE {_OWNED} AND {_ALIVE} ORDER BY p.id")
 _UPDATE: Final = SqlStatement(f"""
 WITH changed AS (
     UPDATE push_subscriptions AS p
        SET types = %(types)s::text[], expires_at = %(expires_at)s, is_verified = %(is_verified)s
-     WHERE p.id = %(id)s AND {_OWNED} RETURNING id
+     WHERE p.id = %(id)s AND {_OWNED} RETURNING account_id
 )
-SELECT announce_to(%(reader)s, %(feed)s, 0) FROM changed
+SELECT announce_push_subscribed(account_id) FROM changed
 """)
 _REMOVE: Final = SqlStatement("DELETE FROM push_subscriptions WHERE id = %(id)s AND account_id = %(account)s")
 _VISIBLE: Final = """
@@ -186,6 +185,4 @@ def _make_owner_parameters(owner: SubscriptionOwner) -> dict[str, Any]:
         "account": owner.account,
         "credential": owner.credential,
         "session": owner.session,
-        "feed": get_objects_feed_id(owner.account),
-        "reader": PUSH_SUBSCRIBED,
     }

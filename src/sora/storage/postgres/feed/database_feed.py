@@ -20,11 +20,14 @@ from twisted.python.failure import Failure
 
 from sora.aio import Reactor
 from sora.core.errors import DatabaseUnavailable
+from sora.core.events import FeedEvent, MailboxChanged
+from sora.core.ids import MailboxId
 from sora.storage.postgres.connection.adapter import DatabaseConnection, Rows
 from sora.storage.postgres.connection.change_page import ChangePage
 from sora.storage.postgres.connection.opening import ConnectionOpener
 from sora.storage.postgres.connection.settings import DatabaseSettings
-from sora.storage.postgres.feed.listeners import FeedListeners, parse_changes
+from sora.storage.postgres.feed.listeners import FeedListeners
+from sora.storage.postgres.feed.notices import parse_notices
 from sora.storage.postgres.schema.migrate import find_newest_version
 
 CHANNEL: Final = "sora"
@@ -181,10 +184,14 @@ class PostgresFeed(FeedListeners):
         if self._connection is not None and now - self._heard_at < _BURST_GAP:
             self._connection.pause_reading(_BURST_PAUSE)
         self._heard_at = now
-        for mailbox, modseq, *reader in parse_changes(payload):
-            if self._change_page is not None:
-                if reader or not modseq:
-                    self._change_page.write_change((mailbox,))
-                else:
-                    self._change_page.write_modseq(mailbox, modseq)
-            self.notify(mailbox, modseq, *reader)
+        for notice in parse_notices(payload):
+            self.notify(*notice)
+
+    def _record_event(self, feed_id: MailboxId, event: FeedEvent) -> None:
+        if self._change_page is None:
+            return
+        match event:
+            case MailboxChanged(mailbox, modseq, reader=None):
+                self._change_page.write_modseq(mailbox, modseq)
+            case _:
+                self._change_page.write_change((feed_id,))

@@ -11,7 +11,8 @@ from typing import TypeVar
 from sora.core.events import FeedUrgency
 from sora.core.ids import MailboxId
 from sora.storage.postgres.connection.change_page import ChangePage, get_entry_index
-from sora.storage.postgres.feed.listeners import FeedListeners, Listener, parse_changes
+from sora.storage.postgres.feed.listeners import FeedListeners, Listener
+from sora.storage.postgres.feed.notices import parse_notices
 
 K = TypeVar("K", bound=Hashable)
 
@@ -68,11 +69,11 @@ class ForwardedFeed(FeedListeners):
         if not payload:
             self.notify_lost()
             return
-        for mailbox, modseq, *reader in parse_changes(payload):
-            self.notify(mailbox, modseq, *reader)
+        for feed_id, *details in parse_notices(payload):
+            self.notify(feed_id, *details)
             # Watches end only here, so that a listener that changes from all mailboxes to a single one misses nothing.
-            if get_entry_index(mailbox) not in self._entry_listeners:
-                self._change_page.set_watch(get_entry_index(mailbox), 0)
+            if get_entry_index(feed_id) not in self._entry_listeners:
+                self._change_page.set_watch(get_entry_index(feed_id), 0)
         self._change_page.set_watch(0, self._greatest_urgency)
 
 

@@ -1,28 +1,19 @@
 """The listeners of a change feed by mailbox, for all implementations of the feed."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final
 
 from twisted.logger import Logger
 
-from sora.core.events import FeedLost, FeedUrgency, MailboxChanged
-from sora.core.ids import AccountId, MailboxId, ModSeq
+from sora.core.events import FeedEvent, FeedLost, FeedUrgency, is_message_change
+from sora.core.ids import MailboxId
+from sora.storage.postgres.feed.notices import decode_notice
 
-Listener = Callable[[MailboxChanged | FeedLost], None]
+Listener = Callable[[FeedEvent], None]
+NoticeForwarder = Callable[[Sequence[int], FeedEvent], None]
 _ALL: Final = "all"
 _ALL_EXCEPT_MESSAGES: Final = "all except messages"
-
-
-def parse_changes(payload: str) -> list[list[int]]:
-    """Return the changes in a notification: mailbox, modseq and, for changes that only one reader sees, the reader.
-
-    A notification that another program has sent on the same channel has none.
-    """
-    try:
-        changes = [[int(number) for number in change.split(":")] for change in payload.split(",")]
-    except ValueError:
-        return []
-    return [change for change in changes if len(change) in (2, 3)]
 
 
 class FeedListeners:
@@ -33,6 +24,7 @@ class FeedListeners:
     def __init__(self) -> None:
         self._listeners: dict[MailboxId | str, list[Listener]] = {}
         """Listeners by mailbox, and those for all mailboxes: `_ALL`, or `_ALL_EXCEPT_MESSAGES`."""
+        self._forward: NoticeForwarder | None = None
 
     def subscribe(self, mailbox: MailboxId, listener: Listener) -> Callable[[], None]:
         """Call `listener` for each change of a mailbox and when the feed is lost."""
@@ -54,23 +46,34 @@ class FeedListeners:
 
         return cancel
 
-    def notify(self, mailbox: int, modseq: int, reader: int | None = None) -> None:
-        """Notify listeners of a change. `reader`: the only account that sees the change."""
-        listeners = [*self._listeners.get(MailboxId(mailbox), ()), *self._listeners.get(_ALL, ())]
-        if reader is not None or modseq == 0 or mailbox <= 0:
+    def forward_notices(self, forward: NoticeForwarder) -> None:
+        """Call `forward` for each event, together with its notice. `FeedLost` has an empty notice."""
+        self._forward = forward
+
+    def notify(self, *notice: int) -> None:
+        """Decode the numbers of a notice, and give the event to its listeners."""
+        feed_id, event = MailboxId(notice[0]), decode_notice(*notice)
+        self._record_event(feed_id, event)
+        listeners = [*self._listeners.get(feed_id, ()), *self._listeners.get(_ALL, ())]
+        if not is_message_change(event):
             listeners += self._listeners.get(_ALL_EXCEPT_MESSAGES, ())
-        if listeners:
-            event = MailboxChanged(MailboxId(mailbox), ModSeq(modseq), None if reader is None else AccountId(reader))
-            for listener in listeners:
-                self._call_listener(listener, event)
+        for listener in listeners:
+            self._call_listener(listener, event)
+        if self._forward is not None:
+            self._call_listener(partial(self._forward, notice), event)
+
+    def _record_event(self, feed_id: MailboxId, event: FeedEvent) -> None:
+        """Let a subclass record an event before any listener gets it."""
 
     def notify_lost(self) -> None:
         """Notify all listeners that changes may have been missed."""
         for listeners in list(self._listeners.values()):
             for listener in list(listeners):
                 self._call_listener(listener, FeedLost())
+        if self._forward is not None:
+            self._call_listener(partial(self._forward, ()), FeedLost())
 
-    def _call_listener(self, listener: Listener, event: MailboxChanged | FeedLost) -> None:
+    def _call_listener(self, listener: Listener, event: FeedEvent) -> None:
         try:
             listener(event)
         except Exception:  # noqa: BLE001  a boundary: one listener's bug is not the others'

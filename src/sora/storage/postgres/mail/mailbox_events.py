@@ -35,7 +35,7 @@ WITH noted AS (
      ORDER BY u.n
     RETURNING mailbox_id
 )
-SELECT announce_to(-3, mailbox_id, 1) FROM noted GROUP BY mailbox_id
+SELECT announce_script_event_queued(mailbox_id) FROM noted GROUP BY mailbox_id
 """)
 _LAST_OWN_ID: Final = f"(SELECT (coalesce(max(number), 0) + 1::bigint << {ID_RANGE_BITS}) - 1 FROM own_cell)"  # noqa: S608
 # Events that came with an account from a cell with higher ids are older than those of this cell.

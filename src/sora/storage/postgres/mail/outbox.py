@@ -217,7 +217,7 @@ WITH again AS (
 )
 SELECT count(*) FROM again
 """)
-_WAKE_SENDERS: Final = SqlStatement("SELECT announce(ARRAY[0], ARRAY[0])")
+_WAKE_SENDERS: Final = SqlStatement("SELECT announce_outgoing_mail_queued()")
 _BACKLOG: Final = SqlStatement(f"""
 SELECT count(*) FILTER (WHERE o.failed_at IS NULL AND coalesce(o.leased_until <= now(), true)),
        count(*) FILTER (WHERE o.failed_at IS NULL AND o.leased_until > now()),

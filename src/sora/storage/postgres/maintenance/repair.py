@@ -12,7 +12,8 @@ from sora.storage.postgres.connection.database_client import DatabaseClient, Dat
 
 _LOCK: Final = "SELECT 1 FROM lock_mailbox(%(id)s) WHERE id IS NOT NULL"
 _ANNOUNCE: Final = """
-SELECT announce(ARRAY[id], ARRAY[highest_modseq]), announce_to(-1, id, highest_modseq) FROM mailboxes WHERE id = %(id)s
+SELECT announce(ARRAY[id], ARRAY[highest_modseq]), announce_descriptions_changed(id, highest_modseq)
+  FROM mailboxes WHERE id = %(id)s
 """
 """Announces the mailbox, because caches may contain data from before the repair, which has no modseq."""
 _COUNT: Final = """

@@ -21,8 +21,7 @@ from collections.abc import Awaitable, Callable, Collection
 from typing import Final, TypeVar
 
 from sora.core.errors import Busy, Impossible
-from sora.core.events import ACCOUNT_LEFT, DESCRIPTIONS_CHANGED, END_CONNECTIONS, PUSH_SUBSCRIBED, get_objects_feed_id
-from sora.core.ids import AccountId, PermanentId
+from sora.core.ids import PermanentId
 from sora.storage.interfaces.account_parts import AccountPart
 from sora.storage.postgres.connection.database_client import DatabaseClient, DatabaseTransaction
 from sora.storage.postgres.connection.statement import Parameters, format_integers
@@ -89,7 +88,7 @@ _IS_SENDING: Final = f"SELECT FROM outbox WHERE account_id = ANY ({_ACCOUNTS}) A
 _ENTER_EPOCH: Final = f"SELECT enter_epoch({_BOXES})"
 _MISSES_EPOCH: Final = f"SELECT FROM mailboxes WHERE id = ANY ({_BOXES}) AND epoch < (SELECT current_epoch())"
 _END_CONNECTIONS: Final = f"""
-SELECT pg_notify('sora', '-' || a || ':{ACCOUNT_LEFT}:{END_CONNECTIONS}') FROM unnest({_ACCOUNTS}) AS a
+SELECT announce_account_left_cell(a) FROM unnest({_ACCOUNTS}) AS a
 """
 _SETTLE: Final = (
     "UPDATE move_marks SET settled_at = now() WHERE move = %(move)s AND state = 'left' AND settled_at IS NULL"
@@ -106,14 +105,13 @@ SELECT setval('uid_validities', least(max(v) + 1000, 4294967295))
          UNION ALL SELECT %(uid_validity)s::bigint) AS given (v)
 HAVING max(v) >= (SELECT last_value FROM uid_validities)
 """
-# Processes may have cached the mailboxes during an earlier stay. Mailbox 0 stands for the outgoing queue.
+# Processes may have cached the mailboxes during an earlier stay.
 _ANNOUNCE_ARRIVAL: Final = f"""
-SELECT announce_to({DESCRIPTIONS_CHANGED}, id, highest_modseq), announce(ARRAY[id], ARRAY[highest_modseq])
+SELECT announce_descriptions_changed(id, highest_modseq), announce(ARRAY[id], ARRAY[highest_modseq])
   FROM mailboxes WHERE id = ANY ({_BOXES});
-SELECT announce(ARRAY[{get_objects_feed_id(AccountId(0))} + a], ARRAY[0::bigint]) FROM unnest({_ACCOUNTS}) AS a;
-SELECT announce_to({PUSH_SUBSCRIBED}, {get_objects_feed_id(AccountId(0))} + account_id, 0)
-  FROM push_subscriptions WHERE account_id = ANY ({_ACCOUNTS});
-SELECT announce(ARRAY[0], ARRAY[0])
+SELECT announce_objects_changed(a) FROM unnest({_ACCOUNTS}) AS a;
+SELECT announce_push_subscribed(account_id) FROM push_subscriptions WHERE account_id = ANY ({_ACCOUNTS});
+SELECT announce_outgoing_mail_queued()
 """
 _OWNERS: Final = {RowOwner.ACCOUNT: _ACCOUNTS, RowOwner.MAILBOX: _BOXES, RowOwner.DOMAIN: "ARRAY[%(domain)s::text]"}
 _HAS_OTHERS: Final = f"""

@@ -2,7 +2,7 @@
 
 from twisted.trial import unittest
 
-from sora.core.events import FeedLost, FeedUrgency, MailboxChanged
+from sora.core.events import AccountChanged, FeedLost, FeedUrgency, MailboxChanged, MailboxInvalidated
 from sora.core.ids import MailboxId
 from sora.storage.postgres.feed.listeners import FeedListeners
 
@@ -20,7 +20,9 @@ class UrgencyTests(unittest.SynchronousTestCase):
             listeners.notify(*change)
         listeners.notify_lost()
         self.assertEqual(rare, every[1:])
-        self.assertEqual([type(event) for event in rare], [MailboxChanged] * 3 + [FeedLost])
+        self.assertEqual(
+            [type(event) for event in rare], [MailboxChanged, MailboxInvalidated, AccountChanged, FeedLost]
+        )
 
     def test_subscriber_gets_no_change_notifications_after_it_unsubscribes(self) -> None:
         listeners = FeedListeners()

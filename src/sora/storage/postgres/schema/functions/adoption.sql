@@ -16,9 +16,8 @@ BEGIN
     IF box.uid_validity = validity THEN
         UPDATE mailboxes SET uid_next = greatest(box.uid_next, next_uid), highest_modseq = greatest(box.highest_modseq, passed)
          WHERE id = target_id;
-        -- UIDNEXT may have changed without a new modseq. Sessions have nothing to announce (-1:
-        -- `core.events.DESCRIPTIONS_CHANGED`).
-        PERFORM announce_to(-1, target_id, greatest(box.highest_modseq, passed));
+        -- UIDNEXT may have changed without a new modseq. Sessions have nothing to announce.
+        PERFORM announce_descriptions_changed(target_id, greatest(box.highest_modseq, passed));
         RETURN true;
     END IF;
     IF box.messages > 0 OR validity > validity_max THEN
@@ -34,7 +33,7 @@ BEGIN
            highest_modseq = fresh, changed_modseq = fresh, forgotten_modseq = fresh
      WHERE id = target_id;
     DELETE FROM unique_ids WHERE mailbox_id = target_id;
-    PERFORM announce(ARRAY[target_id], ARRAY[0::bigint]);
+    PERFORM announce_mailbox_invalidated(target_id);
     RETURN true;
 END $$;
 COMMENT ON FUNCTION adopt_numbers IS
@@ -57,7 +56,7 @@ BEGIN
     IF validity >= (SELECT last_value FROM uid_validities) THEN
         PERFORM setval('uid_validities', validity + 1000);
     END IF;
-    PERFORM announce(ARRAY[target_id], ARRAY[0::bigint]);
+    PERFORM announce_mailbox_invalidated(target_id);
     RETURN true;
 END $$;
 COMMENT ON FUNCTION replace_uid_validity IS
@@ -86,6 +85,6 @@ BEGIN
     END IF;
     INSERT INTO unique_ids (mailbox_id, uid, name) SELECT target_id, u.uid, u.name FROM unnest(uids, names) AS u (uid, name)
         ON CONFLICT (mailbox_id, uid) DO UPDATE SET name = excluded.name;
-    PERFORM announce_to(-1, id, highest_modseq) FROM mailboxes WHERE id = target_id;
+    PERFORM announce_descriptions_changed(id, highest_modseq) FROM mailboxes WHERE id = target_id;
 END $$;
 COMMENT ON FUNCTION name_messages IS 'Store the POP3 unique ids that messages had on another server.';

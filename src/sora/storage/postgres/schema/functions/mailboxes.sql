@@ -168,7 +168,7 @@ BEGIN
             + int8multirange(int8range(box.highest_modseq, NULL, '()')));
     PERFORM record_former_names(account, ARRAY[box.id]);
     DELETE FROM mailboxes WHERE id = box.id;
-    PERFORM announce(ARRAY[box.id], ARRAY[0::bigint]);
+    PERFORM announce_mailbox_invalidated(box.id);
     RETURN box.id;
 END $$;
 COMMENT ON FUNCTION delete_mailbox IS 'Delete a mailbox and turn its messages into tombstones. Returns its id.';

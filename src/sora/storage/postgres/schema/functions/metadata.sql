@@ -35,7 +35,7 @@ BEGIN
         PERFORM announce(ARRAY[b.id], ARRAY[b.highest_modseq]) FROM mailboxes AS b WHERE b.id = box;
     END IF;
     IF '/shared/imapsieve/script' = ANY (entries) THEN
-        PERFORM announce_to(-2, b.id, b.highest_modseq) FROM mailboxes AS b WHERE b.id = box;
+        PERFORM announce_event_script_changed(b.id, b.highest_modseq) FROM mailboxes AS b WHERE b.id = box;
     END IF;
 END $$;
 COMMENT ON FUNCTION annotate IS

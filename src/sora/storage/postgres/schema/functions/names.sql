@@ -1,18 +1,5 @@
 -- Notifications about an account as a whole: names of mailboxes, subscriptions and access rights.
 
-CREATE OR REPLACE FUNCTION announce_names(account bigint) RETURNS void LANGUAGE sql AS $$
-    -- PostgreSQL sends equal notifications of one transaction once.
-    SELECT pg_notify('sora', '-' || account || ':0')
-$$;
-COMMENT ON FUNCTION announce_names IS
-    'Notify all processes with the commit itself that passwords, addresses or access rights of an account have changed.';
-
-CREATE OR REPLACE FUNCTION announce_account(account bigint) RETURNS void LANGUAGE sql AS $$
-    SELECT send_notice('-' || account || ':0')
-$$;
-COMMENT ON FUNCTION announce_account IS
-    'Send the same notice as `announce_names` for changes that give no access, such as names of mailboxes or scripts.';
-
 CREATE OR REPLACE FUNCTION names_changed() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     -- Account 0 owns the deleted views. In notifications, 0 stands for the outgoing queue.

@@ -50,3 +50,98 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION send_remaining_notices IS
     'Send all queued notices, including those of processes that have died or hang since their commit.';
+
+-- The senders of the events in core/events.py. feed/notices.py decodes their payloads.
+
+CREATE OR REPLACE FUNCTION announce(mailboxes bigint[], modseqs bigint[]) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    last constant integer := coalesce(cardinality(mailboxes), 0);
+    payload text := '';
+    sent text;
+BEGIN
+    -- Only expressions, because each query would cost ten times as much.
+    FOR i IN 1 .. last LOOP
+        payload := payload || coalesce(',' || mailboxes[i] || ':' || modseqs[i], '');
+        -- A notification has at most 8,000 octets, an entry at most 40.
+        IF (i = last OR i % 190 = 0) AND payload <> '' THEN
+            sent := send_notice(substr(payload, 2));
+            payload := '';
+        END IF;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION announce IS
+    'Notify all processes after the commit that mailboxes have changed (`MailboxChanged`).';
+
+CREATE OR REPLACE FUNCTION announce_to(reader bigint, box_id bigint, modseq bigint) RETURNS void LANGUAGE sql AS
+$$ SELECT send_notice(box_id || ':' || modseq || ':' || reader) $$;
+COMMENT ON FUNCTION announce_to IS
+    'Notify all processes after the commit that a mailbox has changed for one reader. The functions below pass '
+    'the code of their event as the reader.';
+
+CREATE OR REPLACE FUNCTION announce_names(account bigint) RETURNS void LANGUAGE sql AS $$
+    -- PostgreSQL sends equal notifications of one transaction once.
+    SELECT pg_notify('sora', '-' || account || ':0')
+$$;
+COMMENT ON FUNCTION announce_names IS
+    'Notify all processes with the commit itself that passwords, addresses or access rights of an account have changed.';
+
+CREATE OR REPLACE FUNCTION announce_account(account bigint) RETURNS void LANGUAGE sql AS $$
+    SELECT send_notice('-' || account || ':0')
+$$;
+COMMENT ON FUNCTION announce_account IS
+    'Send the same notice as `announce_names` for changes that give no access, such as names of mailboxes or scripts.';
+
+CREATE OR REPLACE FUNCTION announce_everyone() RETURNS void LANGUAGE sql AS $$
+    SELECT announce_names(4611686018427387904)
+$$;
+COMMENT ON FUNCTION announce_everyone IS
+    'Notify all processes after the commit that the access rights of many accounts have changed '
+    '(`ManyAccountsChanged`).';
+
+CREATE OR REPLACE FUNCTION announce_mailbox_invalidated(box_id bigint) RETURNS void LANGUAGE sql AS
+$$ SELECT send_notice(box_id || ':0') $$;
+COMMENT ON FUNCTION announce_mailbox_invalidated IS 'Send `MailboxInvalidated` after the commit.';
+
+CREATE OR REPLACE FUNCTION announce_descriptions_changed(box_id bigint, modseq bigint) RETURNS void LANGUAGE sql AS
+$$ SELECT announce_to(-1, box_id, modseq) $$;
+COMMENT ON FUNCTION announce_descriptions_changed IS 'Send `DescriptionsChanged` after the commit.';
+
+CREATE OR REPLACE FUNCTION announce_search_text_changed(box_id bigint, uid bigint) RETURNS void LANGUAGE sql AS
+$$ SELECT announce_to(-1, box_id, -uid) $$;
+COMMENT ON FUNCTION announce_search_text_changed IS 'Send `SearchTextChanged` after the commit.';
+
+CREATE OR REPLACE FUNCTION announce_event_script_changed(box_id bigint, modseq bigint) RETURNS void LANGUAGE sql AS
+$$ SELECT announce_to(-2, box_id, modseq) $$;
+COMMENT ON FUNCTION announce_event_script_changed IS 'Send `EventScriptChanged` after the commit.';
+
+CREATE OR REPLACE FUNCTION announce_script_event_queued(box_id bigint) RETURNS void LANGUAGE sql AS
+$$ SELECT announce_to(-3, box_id, 1) $$;
+COMMENT ON FUNCTION announce_script_event_queued IS 'Send `ScriptEventQueued` after the commit.';
+
+CREATE OR REPLACE FUNCTION announce_sign_ins_ended(account bigint, generation bigint) RETURNS void LANGUAGE sql AS
+$$ SELECT pg_notify('sora', '-' || account || ':' || generation || ':-4') $$;
+COMMENT ON FUNCTION announce_sign_ins_ended IS 'Send `SignInsEnded` with the commit itself.';
+
+CREATE OR REPLACE FUNCTION announce_account_left_cell(account bigint) RETURNS void LANGUAGE sql AS
+$$ SELECT pg_notify('sora', '-' || account || ':1:-4') $$;
+COMMENT ON FUNCTION announce_account_left_cell IS 'Send `AccountLeftCell` with the commit itself.';
+
+CREATE OR REPLACE FUNCTION announce_backend_changed(account bigint) RETURNS void LANGUAGE sql AS
+$$ SELECT pg_notify('sora', '-' || account || ':0:-5') $$;
+COMMENT ON FUNCTION announce_backend_changed IS 'Send `BackendChanged` with the commit itself.';
+
+CREATE OR REPLACE FUNCTION announce_push_subscribed(account bigint) RETURNS void LANGUAGE sql AS
+$$ SELECT announce_to(-6, 4611686018427387904 + account, 0) $$;
+COMMENT ON FUNCTION announce_push_subscribed IS 'Send `PushSubscribed` after the commit.';
+
+CREATE OR REPLACE FUNCTION announce_password_revoked(account bigint, secret bigint) RETURNS void LANGUAGE sql AS
+$$ SELECT pg_notify('sora', '-' || account || ':' || secret || ':-7') $$;
+COMMENT ON FUNCTION announce_password_revoked IS 'Send `PasswordRevoked` with the commit itself.';
+
+CREATE OR REPLACE FUNCTION announce_objects_changed(account bigint) RETURNS void LANGUAGE sql AS
+$$ SELECT send_notice(4611686018427387904 + account || ':0') $$;
+COMMENT ON FUNCTION announce_objects_changed IS 'Send `ObjectsChanged` after the commit.';
+
+CREATE OR REPLACE FUNCTION announce_outgoing_mail_queued() RETURNS void LANGUAGE sql AS
+$$ SELECT send_notice('0:0') $$;
+COMMENT ON FUNCTION announce_outgoing_mail_queued IS 'Send `OutgoingMailQueued` after the commit.';

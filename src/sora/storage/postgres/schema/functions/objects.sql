@@ -36,8 +36,7 @@ BEGIN
           FROM (SELECT max(changed) AS changed FROM old) AS f
          WHERE s.account_id = account AND s.type = object_type AND f.changed IS NOT NULL;
     END IF;
-    -- The same id as `core.events.get_objects_feed_id`.
-    PERFORM announce(ARRAY[4611686018427387904 + account], ARRAY[0::bigint]);
+    PERFORM announce_objects_changed(account);
 END $$;
 COMMENT ON FUNCTION log_object_change IS
     'Log that an object was created, changed or deleted (INSERT, UPDATE, DELETE), and notify all processes after the '

@@ -50,8 +50,7 @@ BEGIN
            now() + make_interval(secs => lifetimes[n]), member_copies[n]::jsonb
       FROM generate_series(1, cardinality(reasons)) AS n WHERE n <> ALL (once) ORDER BY n;
     IF FOUND THEN
-        -- Mailbox 0 stands for the outgoing queue.
-        PERFORM announce(ARRAY[0], ARRAY[0]);
+        PERFORM announce_outgoing_mail_queued();
     END IF;
 END $$;
 COMMENT ON FUNCTION queue_outgoing IS

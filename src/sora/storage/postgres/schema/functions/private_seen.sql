@@ -54,12 +54,6 @@ RETURNS TABLE (uid bigint, flags smallint, modseq bigint, keywords text[], seen 
 $$;
 COMMENT ON FUNCTION find_messages_for_reader IS 'Return messages of a mailbox as a reader with a private \Seen sees them.';
 
-CREATE OR REPLACE FUNCTION announce_to(reader bigint, box_id bigint, modseq bigint) RETURNS void LANGUAGE sql AS
-$$ SELECT send_notice(box_id || ':' || modseq || ':' || reader) $$;
-COMMENT ON FUNCTION announce_to IS
-    'Notify all processes after the commit that a mailbox has changed for one reader. Negative readers are the special '
-    'values of `core.events`.';
-
 CREATE OR REPLACE FUNCTION note_seen(reader bigint, box_id bigint, runs bigint[], wanted boolean, fresh bigint) RETURNS integer
 LANGUAGE plpgsql AS $$
 DECLARE

@@ -80,13 +80,6 @@ $$;
 COMMENT ON FUNCTION announce_members IS
     'Notify all processes after the commit that the access rights of a group''s members have changed.';
 
-CREATE OR REPLACE FUNCTION announce_everyone() RETURNS void LANGUAGE sql AS $$
-    SELECT announce_names(4611686018427387904)
-$$;
-COMMENT ON FUNCTION announce_everyone IS
-    'Notify all processes after the commit that the access rights of many accounts have changed '
-    '(`core.events.EVERYONE_FEED_ID`).';
-
 CREATE OR REPLACE FUNCTION set_grant(box bigint, to_account bigint, to_group bigint, is_negative boolean, edit text, given text,
                           entries_max integer)
 RETURNS void LANGUAGE plpgsql AS $$

@@ -17,8 +17,7 @@ BEGIN
     DELETE FROM push_subscriptions AS p
      WHERE account_id = account AND session_id IS NULL
        AND NOT (keeps_app_pushes AND EXISTS (SELECT FROM secrets AS s WHERE s.id = p.secret_id AND s.kind = 'app'));
-    -- -4 is END_CONNECTIONS.
-    PERFORM pg_notify('sora', '-' || account || ':' || generation || ':-4');
+    PERFORM announce_sign_ins_ended(account, generation);
     RETURN generation;
 END $$;
 COMMENT ON FUNCTION end_sign_ins IS
@@ -29,8 +28,7 @@ CREATE OR REPLACE FUNCTION end_password_sign_ins(account bigint, secret bigint) 
 BEGIN
     DELETE FROM sessions WHERE secret_id = secret;
     DELETE FROM push_subscriptions WHERE secret_id = secret;
-    -- -7 is PASSWORD_REVOKED.
-    PERFORM pg_notify('sora', '-' || account || ':' || secret || ':-7');
+    PERFORM announce_password_revoked(account, secret);
 END $$;
 COMMENT ON FUNCTION end_password_sign_ins IS 'End the sessions, push subscriptions and connections of one password.';
 

@@ -54,7 +54,7 @@ BEGIN
     SELECT account, 'submission', sender_address, u.recipient, head_octets, content_id, skipped, u.wishes::jsonb, moment, moment, made
       FROM unnest(recipients, wishes_of) WITH ORDINALITY AS u (recipient, wishes, n) ORDER BY u.n;
     PERFORM count_recipients(account, ARRAY(SELECT id FROM outbox WHERE submission_id = made), recipients_max);
-    PERFORM announce(ARRAY[0], ARRAY[0]);
+    PERFORM announce_outgoing_mail_queued();
     RETURN made;
 END $$;
 COMMENT ON FUNCTION submit_mail IS

@@ -172,11 +172,13 @@ CREATE OR REPLACE FUNCTION announce_attachment_texts(ids bigint[]) RETURNS void 
 BEGIN
     UPDATE bodies SET attachments = 2 WHERE id = ANY (ids);
     PERFORM remove_from_text_indexes(ids);
-    -- Cached results of searches are outdated (-1: `core.events.DESCRIPTIONS_CHANGED`): for single messages, or for
-    -- the mailbox if they are more than a batch of the job, because a body can have any number of copies.
-    PERFORM announce_to(-1, m.mailbox_id, notice)
-       FROM (SELECT mailbox_id, CASE WHEN count(*) <= 64 THEN array_agg(-uid::bigint) ELSE '{1}' END AS notices
-               FROM messages WHERE body_id = ANY (ids) GROUP BY mailbox_id) AS m, unnest(m.notices) AS notice;
+    -- Cached results of searches are outdated: for single messages, or for the mailbox if they are more than a batch of
+    -- the job, because a body can have any number of copies.
+    PERFORM CASE WHEN u.uid IS NULL THEN announce_descriptions_changed(m.mailbox_id, 1)
+                 ELSE announce_search_text_changed(m.mailbox_id, u.uid) END
+       FROM (SELECT mailbox_id, CASE WHEN count(*) <= 64 THEN array_agg(uid::bigint) END AS uids
+               FROM messages WHERE body_id = ANY (ids) GROUP BY mailbox_id) AS m
+       LEFT JOIN unnest(m.uids) AS u (uid) ON true;
 END $$;
 COMMENT ON FUNCTION announce_attachment_texts IS 'Record that the search texts of bodies now include their attachments.';
 

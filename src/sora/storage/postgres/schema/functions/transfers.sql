@@ -22,7 +22,7 @@ BEGIN
     INSERT INTO outbox (account_id, reason, sender, recipient, head, body_id)
     SELECT owner, lesson, '', lesson, trace, body_id
       FROM messages WHERE mailbox_id = met_id AND uid >= first AND uid < first + n ORDER BY uid;
-    PERFORM announce(ARRAY[0], ARRAY[0]);
+    PERFORM announce_outgoing_mail_queued();
 END $$;
 COMMENT ON FUNCTION queue_spam_training IS 'Queue messages that were moved into or out of \Junk for spam training.';
 

@@ -1,29 +1,10 @@
--- Basic functions: octets, notifications and keywords. Errors of sora are the SQLSTATEs from SO001; connection/failures.py
+-- Basic functions: octets and keywords. Errors of sora are the SQLSTATEs from SO001; connection/failures.py
 -- has the table.
 
 -- Columns of many messages are sent as octets: UIDs have 4, flags 2, modseqs 8, in network order.
 CREATE OR REPLACE FUNCTION uid_octets(uid bigint) RETURNS bytea LANGUAGE sql IMMUTABLE STRICT PARALLEL SAFE AS
 $$ SELECT int4send(uid::bit(32)::integer) $$;
 COMMENT ON FUNCTION uid_octets IS 'Return a UID as 4 octets in network order.';
-
-CREATE OR REPLACE FUNCTION announce(mailboxes bigint[], modseqs bigint[]) RETURNS void LANGUAGE plpgsql AS $$
-DECLARE
-    last constant integer := coalesce(cardinality(mailboxes), 0);
-    payload text := '';
-    sent text;
-BEGIN
-    -- Only expressions, because each query would cost ten times as much.
-    FOR i IN 1 .. last LOOP
-        payload := payload || coalesce(',' || mailboxes[i] || ':' || modseqs[i], '');
-        -- A notification has at most 8,000 octets, an entry at most 40.
-        IF (i = last OR i % 190 = 0) AND payload <> '' THEN
-            sent := send_notice(substr(payload, 2));
-            payload := '';
-        END IF;
-    END LOOP;
-END $$;
-COMMENT ON FUNCTION announce IS
-    'Notify all processes after the commit that mailboxes have changed; modseq 0: the mailbox was deleted.';
 
 -- Keywords are ASCII and compared without case. All messages of a mailbox use the spelling that came first. The collation C
 -- is needed, because in some languages the small letter of I is not i.
