@@ -18,7 +18,7 @@ if "twisted.trial" in sys.modules:
     from twisted.trial._dist.managercommands import TestWrite
     from twisted.trial._dist.workerreporter import WorkerReporter
 
-    from tests.host_guard import install_guard, revoke_programs
+    from tests.support.host_guard import install_guard, revoke_programs
 
     install_guard()
     # Tests bring their own authorities. Loading those of the host would take 30 ms for each TLS client.

@@ -1,7 +1,7 @@
 """Runs tests on all processors: `python -m tests.run --temp-directory DIR [NAME ...]`.
 
 Each of trial's workers gets whole modules, so that the tests of a module share what they need to start only once. If
-there are fewer modules than processors, they get classes. `report.py` writes the output.
+there are fewer modules than processors, they get classes. `support/report.py` writes the output.
 """
 
 import argparse
@@ -27,10 +27,10 @@ from twisted.trial._dist.distreporter import DistReporter
 from twisted.trial._dist.disttrial import DistTrialRunner, StartedWorkerPool
 from twisted.trial.runner import ErrorHolder, TestLoader, TestSuite
 
-from tests.host_guard import install_guard
-from tests.long import is_long_test
 from tests.related import find_related_tests
-from tests.report import ProgressReporter
+from tests.support.host_guard import install_guard
+from tests.support.long import is_long_test
+from tests.support.report import ProgressReporter
 
 SLOW_PACKAGES: Final = ("tests.faults", "tests.integration", "tests.contract", "tests.dialogs", "tests.property")
 """Packages that start first, so that all processors are busy until the end."""

@@ -16,8 +16,8 @@ from tests.dialogs.connections import TcpClient
 from tests.dialogs.script import Account, Dialog, make_numbered_message
 from tests.dialogs.world import TcpDialogServer
 from tests.integration.database import DatabaseTests
-from tests.notices import wait_for_notices
-from tests.prepared_body import prepare_body
+from tests.support.notices import wait_for_notices
+from tests.support.prepared_body import prepare_body
 
 USER = "anna@example.org"
 PASSWORD = "tide"

@@ -7,7 +7,7 @@ from sora.administration.caller import AdministrationCaller
 from sora.administration.operations.accounts import Accounts, ListAccounts, list_accounts
 from sora.storage.interfaces.api_keys import ApiKey, ApiKeyAccess
 from tests.integration.database import DatabaseTests
-from tests.long import long_test
+from tests.support.long import long_test
 
 ACCOUNTS: Final = 5_000
 MAILBOXES: Final = 5

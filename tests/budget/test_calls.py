@@ -4,7 +4,6 @@ The tables below hold the measured counts; a test fails above `TOLERANCE` times 
 an operation on purpose, write the new number there.
 """
 
-import sys
 from collections.abc import Callable
 from functools import partial
 from types import SimpleNamespace
@@ -28,15 +27,14 @@ from sora.storage.postgres.connection.primary_watch import PrimaryWatch
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.mail.message_insertion import MessageInserter
 from sora.storage.postgres.sql_store import StoragePolicy
-from tests.blocking_store import BlockingPool
+from tests.budget.call_counting import TOLERANCE, count_calls
 from tests.contract.mail import new_message
 from tests.dialogs.connections import MemoryClient
 from tests.dialogs.script import Account, Dialog, make_numbered_message
 from tests.dialogs.world import MemoryDialogServer
-from tests.prepared_body import prepare_body
+from tests.support.prepared_body import prepare_body
 
 ADDRESS: Final = "anna@example.org"
-TOLERANCE: Final = 1.15
 SLACK: Final = 0.05
 """Added to each budget, so that a budget of zero can be met."""
 MESSAGES: Final = 1_000
@@ -78,29 +76,6 @@ COMMAND_CALLS: Final = {
     b"IDLE\r\nDONE": 161,
     b"LOGOUT": 138,
 }
-
-
-def count_calls(work: Callable[[], object]) -> int:
-    """Return how many functions are called by `work`. The database connections of a `BlockingStore` do not count."""
-    calls, waiting_frame = 0, None
-
-    def count(frame: Any, event: str, argument: Any) -> None:
-        nonlocal calls, waiting_frame
-        if waiting_frame is not None:
-            if frame is waiting_frame and event == "return":
-                waiting_frame = None
-        elif event in ("call", "c_call"):
-            calls += 1
-            if frame.f_code is BlockingPool.query.__code__:
-                waiting_frame = frame
-
-    before = sys.getprofile()
-    sys.setprofile(count)
-    try:
-        work()
-    finally:
-        sys.setprofile(before)
-    return calls
 
 
 class CallTests(unittest.SynchronousTestCase):

@@ -11,7 +11,7 @@ from sora.admin.cli import _COMMAND_LOCATIONS
 from sora.app.processes.child_starter import list_child_modules
 from sora.app.processes.fork_server import CHILD_MODULE
 from sora.config.load import parse_configuration
-from tests.long import long_test
+from tests.support.long import long_test
 
 MODULES: Final = sorted(
     {place.partition(":")[0] for place in _COMMAND_LOCATIONS.values()}

@@ -19,8 +19,8 @@ from sora.observe.meters import read_value
 from sora.storage.interfaces.model import NewMailbox
 from tests.contract.mail import message, new_message
 from tests.integration.database import DatabaseTests
-from tests.long import long_test
-from tests.notices import wait_for_notices
+from tests.support.long import long_test
+from tests.support.notices import wait_for_notices
 
 ACCOUNTS: Final = 1_000
 ROWS_MAX: Final = ACCOUNTS // 10

@@ -16,10 +16,10 @@ from sora.jobs.worker import BackgroundWorker
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.recovery.journal import keeper
 from sora.storage import batched_ledger
-from tests.integration import warm
 from tests.integration.serving import HOST, PASSWORD, PASSWORD_HASH, TIMEOUT, ServiceTests, in_thread, message
-from tests.long import long_test
-from tests.notices import wait_for_notices
+from tests.support import warm
+from tests.support.long import long_test
+from tests.support.notices import wait_for_notices
 
 ACCOUNTS: Final = 200
 PEOPLE: Final = [f"person{number}@example.org" for number in range(10)]

@@ -15,9 +15,8 @@ from sora.jobs.text_packing import TextPacker
 from sora.jobs.upload import Uploader
 from sora.storage.packing import PackingObjectStore
 from tests.contract.mail import new_message
-from tests.integration.postgres import test_text_pack_jobs
-from tests.integration.postgres.test_text_packs import make_numbered_mail
-from tests.memory_objects import MemoryObjects
+from tests.integration.postgres.text_pack_case import PackJobCase, make_numbered_mail
+from tests.support.memory_objects import MemoryObjects
 from tests.unit.mail.fixture import MailFixture
 
 
@@ -73,7 +72,7 @@ class SteadyUploadTests(unittest.SynchronousTestCase):
         self.assertEqual(self.count_staged_and_puts(), (5, 2))
 
 
-class TextPackRequestTests(test_text_pack_jobs.PackJobCase):
+class TextPackRequestTests(PackJobCase):
     async def count_requests(self, job: TextPacker) -> tuple[dict[str, int], int]:
         """Run one round. Return its requests by method, and how many packs it has written at the same time."""
         counts: Counter[str] = Counter()

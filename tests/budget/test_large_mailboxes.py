@@ -9,8 +9,8 @@ from sora.core.mailbox.version import MailboxVersion
 from sora.mail.emails import email_columns, email_list
 from sora.mail.emails.email_columns import EmailColumns
 from tests.budget.counting import MESSAGES
-from tests.budget.test_jmap_calls import JmapBudgetTestCase
-from tests.long import long_test
+from tests.budget.jmap_budget_case import JmapBudgetTestCase
+from tests.support.long import long_test
 
 ITERATED_MAX = MESSAGES // 3
 INDEXED_MAX = MESSAGES

@@ -10,10 +10,10 @@ from sora.mail.emails import account_view_cache
 from sora.mail.emails.account_view import AccountView
 from sora.storage.interfaces.model import FetchWant, FlagChange
 from sora.storage.postgres.mail.retention import MessageAgeLimits
-from tests.budget import test_jmap_calls
 from tests.budget.counting import USER
+from tests.budget.jmap_budget_case import JmapBudgetTestCase
 from tests.contract.mail import new_message
-from tests.long import long_test
+from tests.support.long import long_test
 
 FOLDERS: Final = 3_000
 FIRST: Final = MailboxId(1_000_000)
@@ -39,7 +39,7 @@ def describe_view(view: AccountView) -> dict[int, tuple[Any, ...]]:
     }
 
 
-class ManyFoldersTests(test_jmap_calls.JmapBudgetTestCase):
+class ManyFoldersTests(JmapBudgetTestCase):
     # With one connection, its statistics cover all statements.
     pool_max = 1
     reuses_connections = False

@@ -31,8 +31,8 @@ from sora.storage.postgres.feed.listeners import FeedListeners
 from tests.dialogs.connections import PEER, MemoryTransport
 from tests.dialogs.script import Account, Dialog
 from tests.dialogs.world import MemoryDialogServer
-from tests.long import long_test
-from tests.unit.net.test_timer_wheel import Member
+from tests.support.long import long_test
+from tests.unit.net.wheel_member import Member
 
 Made = TypeVar("Made")
 

@@ -17,7 +17,7 @@ from sora.core.uidset import UidSet
 from sora.storage.interfaces.model import Actor, FetchWant, FlagChange, MailboxByName, RetryCheck
 from tests.contract.mail import new_message
 from tests.integration.database import DatabaseTests, server
-from tests.long import long_test
+from tests.support.long import long_test
 
 ACCOUNTS: Final = 1_000
 PER_MAILBOX: Final = 25

@@ -13,7 +13,7 @@ from sora.app.wiring.proxy_listeners import ProxyOnlyServer
 from sora.config.load import parse_configuration
 from sora.core.origin import UNKNOWN_ORIGIN
 from sora.servers.proxy import pool as pools
-from tests.budget.test_calls import TOLERANCE, count_calls
+from tests.budget.call_counting import TOLERANCE, count_calls
 from tests.dialogs.connections import MemoryClient, MemoryTransport
 
 CALLS: Final = 531

@@ -6,7 +6,7 @@ from typing import Final
 from sora.aio import start
 from sora.storage.postgres.connection.adapter import Rows
 from sora.storage.postgres.connection.statement import SqlStatement
-from tests.budget.test_calls import TOLERANCE, count_calls
+from tests.budget.call_counting import TOLERANCE, count_calls
 from tests.integration.database import DatabaseTests
 
 CALLS: Final = 80

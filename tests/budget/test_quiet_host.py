@@ -9,8 +9,8 @@ from sora.recovery.backup.follower import BackupFollower
 from sora.storage.postgres.connection import pool
 from sora.storage.requester import Requester, RequestUrgency, start_for
 from tests.integration.database import DatabaseTests, server
-from tests.integration.recovery import test_following
-from tests.long import long_test
+from tests.integration.recovery.following_case import FollowingCase
+from tests.support.long import long_test
 
 JOB = Requester(RequestUrgency.JOB, "upload")
 CLIENT = Requester(RequestUrgency.CLIENT)
@@ -43,7 +43,7 @@ class JobConnectionTests(DatabaseTests):
 
 
 @long_test
-class QuietJournalTests(test_following.FollowingCase):
+class QuietJournalTests(FollowingCase):
     async def test_health_asks_the_object_store_only_if_no_idle_sign_of_life_counts(self) -> None:
         await self.write_journal()
         watch = self.make_watch()

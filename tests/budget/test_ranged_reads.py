@@ -31,7 +31,7 @@ from sora.mime.outline import BLOCK_SIZE
 from sora.storage import seal
 from tests.dialogs.script import Account, Dialog
 from tests.dialogs.world import MemoryDialogServer
-from tests.memory_objects import MemoryObjects
+from tests.support.memory_objects import MemoryObjects
 from tests.unit.servers.jmap.jmap_case import JmapTestCase
 from tests.unit.servers.user_api.user_api_case import ANN
 

@@ -21,8 +21,8 @@ from sora.storage.interfaces.model import FetchWant
 from tests.contract.mail import new_message
 from tests.dialogs.script import Account, Dialog
 from tests.dialogs.world import MemoryDialogServer
-from tests.integration.postgres.test_text_packs import TextPackCase, make_numbered_mail
-from tests.memory_objects import MemoryObjects
+from tests.integration.postgres.text_pack_case import TextPackCase, make_numbered_mail
+from tests.support.memory_objects import MemoryObjects
 
 USER = "anna@example.org"
 COUNT = 60

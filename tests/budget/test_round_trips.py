@@ -1,7 +1,6 @@
 """Database round trips of IMAP and LMTP commands, counted at the pool, with the real servers over PostgreSQL."""
 
 import re
-from collections.abc import Sequence
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
@@ -10,35 +9,21 @@ from sora.core import limits
 from sora.jobs.text_index import TextIndexer
 from sora.mail.reading.body_reader import CachedBodyReader
 from sora.storage.interfaces.model import MailboxByName, NewMailbox, NewMessage
-from tests.budget.counting import MESSAGES, PASSWORD, USER, Client, CountedTests
+from tests.budget.counting import MESSAGES, PASSWORD, USER, Client
+from tests.budget.round_trip_case import BudgetTests, append
 from tests.dialogs.connections import TcpClient
 from tests.dialogs.script import make_numbered_message
-from tests.long import long_test
-from tests.memory_objects import MemoryObjects
-from tests.prepared_body import prepare_body
+from tests.support.long import long_test
+from tests.support.memory_objects import MemoryObjects
+from tests.support.prepared_body import prepare_body
 
 IDLERS = 8
 REPEATED = 40
 
 
-def append(number: int, mailbox: str) -> str:
-    """Return the text of an APPEND command."""
-    mail = make_numbered_message(number).decode()
-    return f"APPEND {mailbox} (\\Seen) {{{len(mail)}+}}\r\n{mail}"
-
-
 def replace(number: int, another: int, mailbox: str) -> str:
     """Return the text of a REPLACE command."""
     return f"REPLACE {number} {append(another, mailbox)[7:]}"
-
-
-class BudgetTests(CountedTests):
-    """Base class: compares the round trips of commands with their budgets."""
-
-    async def assert_round_trips(self, client: Client, budgets: Sequence[tuple[int, str]]) -> None:
-        """Send commands in their order; each takes exactly its number of round trips."""
-        taken = [(await client.cost(command), command) for _, command in budgets]
-        self.assertEqual(taken, list(budgets))
 
 
 class SignInTests(BudgetTests):

@@ -9,7 +9,7 @@ from sora.core.ids import AccountId, ModSeq
 from sora.storage.interfaces.model import FlagChange, NewMailbox
 from tests.contract.mail import new_message
 from tests.integration.database import DatabaseTests
-from tests.long import long_test
+from tests.support.long import long_test
 
 MESSAGES: Final = 3_000
 SLOTS: Final = 256

@@ -7,11 +7,11 @@ from sora.core.rights import ALL_RIGHTS, RightsEdit
 from sora.storage.interfaces.model import NewMailbox, NewMessage
 from sora.storage.postgres.store import PostgresStore
 from tests.budget.counting import PASSWORD, USER, CountedTests
-from tests.budget.test_round_trips import BudgetTests, append
+from tests.budget.round_trip_case import BudgetTests, append
 from tests.dialogs.script import Account, Dialog
 from tests.dialogs.world import TcpDialogServer
-from tests.long import long_test
-from tests.prepared_body import prepare_body
+from tests.support.long import long_test
+from tests.support.prepared_body import prepare_body
 
 OWNER = "bert@example.org"
 WORK = '"Other Users/bert/Work"'

@@ -12,13 +12,13 @@ from sora.storage.requester import RequestUrgency, get_requester
 from tests.contract.mail import new_message
 from tests.dialogs.script import Account, Dialog
 from tests.dialogs.world import MemoryDialogServer
-from tests.integration.postgres.test_text_packs import make_numbered_mail
-from tests.unit.storage.s3 import test_requests
+from tests.integration.postgres.text_pack_case import make_numbered_mail
+from tests.unit.storage.s3.scripted_s3_case import ScriptedS3Case
 
 ANN, BOB = "ann@example.org", "bob@example.org"
 
 
-class TurnTests(test_requests.ScriptedS3Case):
+class TurnTests(ScriptedS3Case):
     """Ann downloads 100 messages from a store that has not answered yet."""
 
     def setUp(self) -> None:

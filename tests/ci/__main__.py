@@ -15,8 +15,8 @@ from typing import Final
 
 from tests.contained import FAILED_LOGS
 from tests.documentation.clean_debian import CleanDebian
-from tests.integration.clients.programs import CHECKOUT, ProgramFailed
-from tests.needs import NEEDS, list_packages
+from tests.support.needs import NEEDS, list_packages
+from tests.support.programs import CHECKOUT, ProgramFailed
 
 RELEASE: Final = "bookworm"
 """Debian 12 has the oldest Python that sora supports."""

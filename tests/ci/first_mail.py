@@ -16,7 +16,7 @@ import urllib.request
 from pathlib import Path
 from typing import Final
 
-from tests.integration.clients.programs import TIMEOUT, free_ports
+from tests.support.programs import TIMEOUT, free_ports
 
 HOST: Final = "127.0.0.1"
 ADDRESS: Final = "demo@example.org"

@@ -7,7 +7,7 @@ import sys
 from functools import partial
 
 from tests.cluster.cell import FIRST_PORT, NODES, PROXY, CellFailure, LocalCell, list_missing_programs
-from tests.integration.clients.programs import BIN
+from tests.support.programs import BIN
 
 ACCOUNT = "demo@example.org"
 

@@ -26,7 +26,7 @@ import psycopg2
 from etc.cluster.generate import TEMPLATES, generate_files, issue_certificate
 
 from tests.faults.network_hosts import NetworkHosts
-from tests.integration.clients.programs import BIN, CHECKOUT, environment
+from tests.support.programs import BIN, CHECKOUT, environment
 
 DATABASES: Final = ("db1", "db2", "db3")
 NODES: Final = ("node1", "node2")

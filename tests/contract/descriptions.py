@@ -15,7 +15,7 @@ from sora.storage.interfaces.descriptions import DescribingTurn
 from sora.storage.interfaces.model import FetchWant, NewMailbox
 from tests.contract.base import HASH, StoreContract
 from tests.contract.mail import make_test_description, message, new_body, new_message
-from tests.notices import MARK
+from tests.support.notices import MARK
 
 OLD = VERSION - 1
 EVERYTHING = (

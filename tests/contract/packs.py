@@ -19,8 +19,8 @@ from sora.storage.packing import PackingObjectStore
 from sora.storage.packs import PackMove, find_object_name, find_slot, is_pack_key, make_pack_key
 from tests.contract.base import StoreContract
 from tests.contract.mail import message, new_body, new_message
-from tests.findings import iterate_findings
-from tests.memory_objects import MemoryObjects
+from tests.support.findings import iterate_findings
+from tests.support.memory_objects import MemoryObjects
 
 LEASE = 300.0
 

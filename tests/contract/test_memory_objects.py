@@ -8,9 +8,9 @@ from sora.storage.interfaces.model import BodyRef
 from sora.storage.interfaces.objects import ObjectStore
 from tests.contract.mail import message, new_message
 from tests.contract.objects import ObjectStoreContract
-from tests.contract.test_postgres_store import BlockingStoreSetup
-from tests.memory_objects import MemoryObjects
-from tests.uncached_reader import UncachedBodyReader
+from tests.contract.store_setups import BlockingStoreSetup
+from tests.support.memory_objects import MemoryObjects
+from tests.support.uncached_reader import UncachedBodyReader
 
 
 class MemoryObjectsTests(ObjectStoreContract, unittest.TestCase):

@@ -1,7 +1,6 @@
 """The contract suites with PostgreSQL."""
 
 from twisted.internet import reactor
-from twisted.internet.defer import Deferred
 from twisted.trial import unittest
 
 from sora.aio import sleep
@@ -10,20 +9,15 @@ from sora.core.errors import LimitReached
 from sora.core.events import FeedLost
 from sora.core.ids import MailboxId
 from sora.storage.interfaces.deliveries import DeliveryQuery
-from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.model import NewMailbox, RetryCheck
-from sora.storage.postgres.connection.change_page import ChangePage
 from sora.storage.postgres.mail.retention import MessageAgeLimits
-from sora.storage.postgres.sql_store import StoragePolicy
-from sora.storage.postgres.store import PostgresStore
-from tests.blocking_store import BlockingStore, TickingClock
 from tests.contract.account_changes import AccountChangesContract
 from tests.contract.accounts import AccountsContract
 from tests.contract.annotations import AnnotationsContract
 from tests.contract.api_keys import ApiKeysContract
 from tests.contract.audit_trail import AuditTrailContract
 from tests.contract.backups import BackupsContract
-from tests.contract.base import ADDRESS, HASH, StoreContract
+from tests.contract.base import ADDRESS, HASH
 from tests.contract.blobs import UploadedBlobsContract
 from tests.contract.bodies import BodiesContract
 from tests.contract.certificates import CertificatesContract
@@ -58,6 +52,7 @@ from tests.contract.sending_rights import SendingRightsContract
 from tests.contract.sessions import SessionsContract
 from tests.contract.sharing import SharingContract
 from tests.contract.sign_ins import SignInsContract
+from tests.contract.store_setups import BlockingStoreSetup, PostgresStoreSetup
 from tests.contract.stuck_items import StuckItemsContract
 from tests.contract.submissions import SubmissionsContract
 from tests.contract.text_index import TextIndexContract
@@ -65,43 +60,7 @@ from tests.contract.thread_links import ThreadLinksContract
 from tests.contract.transactions import TransactionsContract
 from tests.contract.uploads import UploadsContract
 from tests.contract.vacations import VacationsContract
-from tests.integration.database import migrated, server
-from tests.notices import wait_for_notices
-
-
-class BlockingStoreSetup(StoreContract):
-    """Creates stores whose calls block, with a clock that tests control."""
-
-    async def make_store(self) -> MailStore:
-        self.clock = TickingClock()
-        self.clock.advance(1_800_000_000)
-        return BlockingStore(self.clock, quota=self.defaults)
-
-    async def wait_for_notices(self) -> None:
-        """Return at once: the feed announces a change before the call returns."""
-
-    async def set_uid_next(self, mailbox: MailboxId, number: int) -> None:
-        self.store.sql("UPDATE mailboxes SET uid_next = %s WHERE id = %s", (number, mailbox))
-
-
-class PostgresStoreSetup(StoreContract):
-    """Creates stores on the reactor, with their own pool, feed and timers, and with the real time."""
-
-    async def make_store(self) -> MailStore:
-        server().reuse_connections(self)
-        settings = await migrated()
-        self.database_name = settings.name
-        self.addCleanup(server().recycle, settings.name)
-        store = PostgresStore(settings, reactor, policy=StoragePolicy(quota=self.defaults), change_page=ChangePage())
-        await store.start()
-        self.addCleanup(lambda: Deferred.fromCoroutine(store.stop()))
-        return store
-
-    async def wait_for_notices(self) -> None:
-        await wait_for_notices(self.store.feed, lambda statement: server().execute(self.database_name, statement))
-
-    async def set_uid_next(self, mailbox: MailboxId, number: int) -> None:
-        server().execute(self.database_name, "UPDATE mailboxes SET uid_next = %s WHERE id = %s", (number, int(mailbox)))
+from tests.integration.database import server
 
 
 class PostgresAccountsTests(BlockingStoreSetup, AccountsContract, unittest.TestCase):

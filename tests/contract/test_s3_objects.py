@@ -13,7 +13,7 @@ from sora.storage.s3.client import S3ObjectStore
 from sora.storage.seal import KeyRing, SealedObjectStore
 from tests.contract.objects import PackStoreContract
 from tests.integration.s3 import fake_s3, s3_server
-from tests.long import long_test
+from tests.support.long import long_test
 
 
 class CheckedS3ObjectsTests(PackStoreContract, unittest.TestCase):

@@ -21,8 +21,8 @@ from sora.mail.selected.mailbox_state_cache import MailboxStateCache
 from sora.storage.interfaces.model import RecentChanges
 from tests.contract.base import StoreContract
 from tests.contract.mail import message, new_body, new_message
-from tests.memory_objects import MemoryObjects
-from tests.uncached_reader import UncachedBodyReader
+from tests.support.memory_objects import MemoryObjects
+from tests.support.uncached_reader import UncachedBodyReader
 
 SEGMENT = 16
 LONG = 10**6

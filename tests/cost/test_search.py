@@ -19,7 +19,7 @@ from tests.cost.hostile_text import HostileText
 from tests.cost.jmap_requests import TURN_MAX, Call, CostlyAccount
 from tests.cost.purity import find_outside_access
 from tests.cost.work import IS_BENCHMARK, LineCounter, limit_work
-from tests.long import long_test
+from tests.support.long import long_test
 
 SEED = 1
 LINE_SECONDS = 1e-6

@@ -10,7 +10,7 @@ from tests.dialogs import grammar, script
 from tests.dialogs.runner import Run
 from tests.dialogs.script import Dialog
 from tests.dialogs.world import MemoryDialogServer, Settings, TcpDialogServer
-from tests.long import long_test
+from tests.support.long import long_test
 
 T = TypeVar("T", bound=type)
 FOLDER = Path(__file__).parent

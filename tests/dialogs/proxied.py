@@ -11,11 +11,11 @@ from twisted.internet.task import Clock
 from sora.app.wiring.proxy_listeners import ProxyOnlyServer
 from sora.config.load import parse_configuration
 from sora.servers.proxy import backend_health
-from tests.blocking_store import BlockingStore
 from tests.dialogs.connections import TcpClient
 from tests.dialogs.runner import Run
 from tests.dialogs.script import Dialog
 from tests.dialogs.world import EPOCH, TcpDialogServer
+from tests.support.blocking_store import BlockingStore
 
 _CONFIGURATION = """
 [process]

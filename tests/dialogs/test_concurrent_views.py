@@ -4,7 +4,7 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 
 from sora.aio import gather
-from tests.dialogs.test_views import Sessions, TrackingClient
+from tests.dialogs.tracking_sessions import Sessions, TrackingClient
 from tests.dialogs.world import TcpDialogServer
 from tests.integration.database import DatabaseTests
 

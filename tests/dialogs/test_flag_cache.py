@@ -4,9 +4,9 @@ from twisted.trial import unittest
 
 from sora.mail.reading.fetch_item_cache import FlagAnswerCache
 from sora.servers.imap import fetch, fetch_columns
-from tests.dialogs.test_views import Sessions, TrackingClient
+from tests.dialogs.tracking_sessions import Sessions, TrackingClient
 from tests.dialogs.world import MemoryDialogServer
-from tests.long import long_test
+from tests.support.long import long_test
 
 ASKED = ("FETCH 1:* (UID FLAGS)", "UID FETCH 1:* (FLAGS)", "FETCH 1:* (FLAGS MODSEQ)", "FETCH 2:* (UID FLAGS)")
 STEPS = 150

@@ -5,7 +5,7 @@ from twisted.trial import unittest
 from tests.dialogs.every import every_dialog, run_in_memory, run_over_tcp
 from tests.dialogs.script import Dialog
 from tests.integration.database import DatabaseTests
-from tests.long import long_test
+from tests.support.long import long_test
 
 
 @every_dialog("imap")

@@ -8,8 +8,8 @@ from tests.dialogs import script
 from tests.dialogs.every import FOLDER, run_in_memory
 from tests.dialogs.script import Dialog
 from tests.dialogs.world import MemoryDialogServer
-from tests.metric_values import read_metric
-from tests.prepared_body import prepare_body
+from tests.support.metric_values import read_metric
+from tests.support.prepared_body import prepare_body
 
 SERVER = {"protocol": "imap", "server_name": "imap", "hostname": ""}
 

@@ -12,7 +12,7 @@ from twisted.trial import unittest
 from tests.dialogs import grammar, script
 from tests.dialogs.connections import MemoryClient
 from tests.dialogs.world import MemoryDialogServer
-from tests.long import long_test
+from tests.support.long import long_test
 
 SEEDS = range(6)
 COMMANDS = 250

@@ -12,7 +12,7 @@ from sora.storage.interfaces.model import BodyRef
 from tests.dialogs.world import MemoryDialogServer
 from tests.property import bytes_kept
 from tests.property.imap_client import ImapClient
-from tests.uncached_reader import UncachedBodyReader
+from tests.support.uncached_reader import UncachedBodyReader
 
 
 class FaultCodeTests(unittest.TestCase):

@@ -11,7 +11,7 @@ from twisted.trial import unittest
 from sora.core.rights import ALL_RIGHTS, LETTERS, RightsEdit
 from tests.dialogs.script import Account, Dialog
 from tests.dialogs.world import MemoryDialogServer
-from tests.long import long_test
+from tests.support.long import long_test
 
 OWNER, READER = "demo@example.org", "ann@example.org"
 BOX = '"Other Users/demo/Work"'

@@ -15,7 +15,7 @@ from sora.core import limits
 from sora.storage.interfaces.accounts import AccountStatus
 from tests.dialogs.sasl_servers import ALIAS, CLIENTS, OTHER, PASSWORD, USER, Client, Servers
 from tests.unit.auth.issuer import ISSUER
-from tests.unit.protocols.sasl.test_scram import make_client_final
+from tests.unit.protocols.sasl.scram_client import make_client_final
 
 DUMMY = b64encode(b"\x01")
 SCRAM = "SCRAM-SHA-256"

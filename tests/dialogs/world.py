@@ -55,12 +55,12 @@ from sora.storage.interfaces.mailbox_events import SCRIPT_ENTRY
 from sora.storage.interfaces.masters import NewMaster
 from sora.storage.interfaces.model import FetchWant, NewMailbox, NewMessage
 from sora.storage.interfaces.objects import ObjectStore
-from tests.blocking_store import BlockingStore
 from tests.dialogs.connections import MemoryClient, TcpClient
 from tests.dialogs.script import Account, Dialog
-from tests.memory_objects import MemoryObjects
-from tests.prepared_body import prepare_body
-from tests.uncached_reader import UncachedBodyReader
+from tests.support.blocking_store import BlockingStore
+from tests.support.memory_objects import MemoryObjects
+from tests.support.prepared_body import prepare_body
+from tests.support.uncached_reader import UncachedBodyReader
 
 HOSTNAME = "mx.example.org"
 EPOCH = 1_800_000_000

@@ -24,7 +24,7 @@ from tests.documentation.pages import (
 )
 from tests.documentation.terminal import run_with_answers
 from tests.integration.clients.bare_host import make_isolated_command
-from tests.integration.clients.programs import BIN, CHECKOUT, environment
+from tests.support.programs import BIN, CHECKOUT, environment
 
 SCENES: Final = Path(__file__).with_name("scenes.sh")
 TIME_MAX: Final = 300.0

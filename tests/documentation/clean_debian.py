@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from tests.documentation.terminal import run_with_answers
-from tests.integration.clients.programs import ProgramFailed, die_with_parent
+from tests.support.programs import ProgramFailed, die_with_parent
 
 NEEDED_PROGRAMS: Final = ("debootstrap", "git", "systemd-nspawn")
 TIME_MAX: Final = 1800.0

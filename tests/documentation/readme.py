@@ -19,7 +19,7 @@ from typing import Final
 from tests.documentation.clean_debian import NEEDED_PROGRAMS, CleanDebian
 from tests.documentation.host_mail import PASSWORD
 from tests.documentation.pages import CLEAN_DEBIAN, CodeBlock, has_shape, list_blocks, write_outputs
-from tests.integration.clients.programs import CHECKOUT, ProgramFailed
+from tests.support.programs import CHECKOUT, ProgramFailed
 
 MAIL: Final = "python3 /root/sora/tests/documentation/host_mail.py"
 SERVER_PID: Final = "$(systemctl show --property=MainPID --value sora)"

@@ -16,7 +16,7 @@ from typing import Final
 from tests.documentation.clean_debian import CleanDebian
 from tests.documentation.host_mail import PASSWORD, USER
 from tests.documentation.readme import HOST_PAGE, MAIL, list_own_blocks, require_programs, run_step
-from tests.integration.clients.programs import CHECKOUT, ProgramFailed
+from tests.support.programs import CHECKOUT, ProgramFailed
 
 PREVIOUS_RELEASE: Final = "1fb36469"
 UPGRADE_PAGE: Final = CHECKOUT / "docs/operate/upgrade.md"

@@ -8,11 +8,11 @@ from twisted.internet import reactor
 from sora.app.single_process import SingleProcessServer
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.postgres.store import PostgresStore
-from tests.faults.clients import ImapClientSession, LmtpClientSession, open_imap, open_lmtp
 from tests.faults.faulty_proxy import HOST, Direction, FaultAction, FaultyProxy, PostgresFraming, ProxyFault
 from tests.faults.faulty_s3 import FaultyS3Server, make_s3_settings
 from tests.integration.database import PORT, TEMPLATE, Server, server
 from tests.integration.serving import ANNA, PASSWORD, PASSWORD_HASH, RunningServer, ServiceTests
+from tests.support.async_clients import ImapClientSession, LmtpClientSession, open_imap, open_lmtp
 
 RECOVERY_TIMEOUT = 60.0
 """Seconds after which a test stops waiting for a recovery. `tests.faults.kill` measures how long recoveries take."""

@@ -15,7 +15,7 @@ from unittest import SkipTest
 
 import attrs
 
-from tests.needs import require
+from tests.support.needs import require
 
 _CONFIGURATION = """
 base_dir = {directory}/run

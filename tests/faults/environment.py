@@ -22,11 +22,12 @@ from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.protocols.sasl.passwords import hash_password
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.store import PostgresStore
-from tests.faults.clients import NoAnswer, open_imap, open_lmtp
 from tests.faults.faulty_proxy import FaultyProxy, PostgresFraming
 from tests.faults.faulty_s3 import FaultyS3Server, make_s3_settings
-from tests.integration import database, warm
-from tests.integration.clients.programs import BIN, CHECKOUT, die_with_parent, environment, free_ports
+from tests.integration import database
+from tests.support import warm
+from tests.support.async_clients import NoAnswer, open_imap, open_lmtp
+from tests.support.programs import BIN, CHECKOUT, die_with_parent, environment, free_ports
 from tests.system import clock
 
 PASSWORD: Final = "a secret"

@@ -29,8 +29,8 @@ from twisted.internet.threads import deferToThread
 
 from sora import aio
 from sora.storage.interfaces.mail_store import MailStore
-from tests.faults.clients import HOST, NoAnswer, open_lmtp
 from tests.faults.environment import PASSWORD, Layout, ServerEnvironment
+from tests.support.async_clients import HOST, NoAnswer, open_lmtp
 
 MEDIAN_MAX: Final = 0.005
 SLOWEST_MAX: Final = 0.250

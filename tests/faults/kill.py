@@ -22,7 +22,6 @@ from twisted.internet.task import react
 
 from sora import aio
 from tests.faults import oracle
-from tests.faults.clients import ImapClientSession, NoAnswer, open_imap
 from tests.faults.environment import PASSWORD, Layout, ServerEnvironment
 from tests.faults.faulty_proxy import Direction, FaultAction, ProxyFault
 from tests.faults.following_kills import SERVER_TARGETS, FollowingKill, draw_following_kills, run_following_kill
@@ -37,6 +36,7 @@ from tests.faults.kill_points import (
 )
 from tests.faults.load import LoadGenerator, LoadUser
 from tests.faults.oracle import PROBLEM_KINDS, FaultProblem
+from tests.support.async_clients import ImapClientSession, NoAnswer, open_imap
 
 USERS: Final = tuple(f"user{number}@example.org" for number in range(4))
 _FLAGS_LOSS: Final = 2.0

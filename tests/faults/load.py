@@ -10,7 +10,6 @@ from twisted.internet.defer import Deferred
 
 from sora import aio
 from tests.faults import oracle
-from tests.faults.clients import ImapAnswer, ImapClientSession, LmtpClientSession, NoAnswer, open_imap, open_lmtp
 from tests.faults.expected_account import (
     MAILBOXES,
     AccountChange,
@@ -20,6 +19,7 @@ from tests.faults.expected_account import (
     SentMessage,
 )
 from tests.faults.oracle import FaultProblem
+from tests.support.async_clients import ImapAnswer, ImapClientSession, LmtpClientSession, NoAnswer, open_imap, open_lmtp
 
 _FLAGS: Final = ("\\Seen", "\\Flagged", "\\Answered", "$Fault")
 _FULL_MAILBOX_SIZE: Final = 60

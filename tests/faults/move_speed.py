@@ -16,7 +16,7 @@ from sora.mail.storing.append import make_object_key
 from sora.storage.packs import PackMember, make_pack_key
 from tests.contract.base import ADDRESS
 from tests.integration import database
-from tests.integration.cells.test_account_moves import MoveTestCase
+from tests.integration.cells.move_case import MoveTestCase
 
 MESSAGES: Final = int(os.environ.get("SORA_MOVE_MESSAGES", "100000"))
 SIZE: Final = 2_048

@@ -7,7 +7,6 @@ from typing import Final
 
 import attrs
 
-from tests.faults.clients import ImapClientSession, NoAnswer
 from tests.faults.expected_account import (
     MAILBOXES,
     ExpectedAccount,
@@ -16,6 +15,7 @@ from tests.faults.expected_account import (
     Mailboxes,
     MessageWriter,
 )
+from tests.support.async_clients import ImapClientSession, NoAnswer
 
 _FETCH: Final = re.compile(rb"\* \d+ FETCH \(UID (\d+) FLAGS \(([^)]*)\)")
 _MESSAGE_NUMBER: Final = re.compile(rb"X-Letter: (\d+)\r\n")

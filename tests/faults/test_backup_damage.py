@@ -31,11 +31,11 @@ from sora.storage.packing import PackingObjectStore
 from sora.storage.packs import find_slot
 from sora.storage.seal import CHUNK, TAG, compute_sealed_size
 from tests.contract.mail import message, new_message
-from tests.integration import warm
 from tests.integration.database import server
-from tests.integration.recovery import test_backup
-from tests.long import long_test
-from tests.memory_objects import MemoryObjects
+from tests.integration.recovery.backup_case import CONFIGURATION, KEY, BackupCase
+from tests.support import warm
+from tests.support.long import long_test
+from tests.support.memory_objects import MemoryObjects
 
 HEADER = compute_sealed_size(0) - TAG
 BODIES = "SELECT b.object_key, b.size, m.uid FROM bodies AS b JOIN messages AS m ON m.body_id = b.id WHERE b.stored"
@@ -98,7 +98,7 @@ async def choose_latest(repository: BackupRepository) -> ChosenBackup:
     return await choose_backup(repository, None, datetime.now(UTC) + timedelta(days=100))
 
 
-class DamageCase(test_backup.BackupCase):
+class DamageCase(BackupCase):
     """A server whose mail is partly in packs."""
 
     async def add_mail(self, chance: random.Random) -> None:
@@ -191,8 +191,8 @@ class LongDamageTests(DamageCase):
         chance = random.Random(1)
         config = self.directory / "sora.toml"
         values = {"hosts": server().directory, "name": self.settings.name, "objects": self.directory / "live"}
-        section = f'[backup]\nkey = "{test_backup.KEY}"\nplace = "{self.directory / "backup"}"\nkeep = "1s"\n'
-        config.write_text(test_backup.CONFIGURATION.format(**values) + section)
+        section = f'[backup]\nkey = "{KEY}"\nplace = "{self.directory / "backup"}"\nkeep = "1s"\n'
+        config.write_text(CONFIGURATION.format(**values) + section)
         command = ("sora-admin", "--config", str(config), "backup")
         await self.add_mail(chance)
         await deferToThread(warm.run, *command)

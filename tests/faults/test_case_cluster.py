@@ -2,7 +2,7 @@
 
 from twisted.trial import unittest
 
-from tests.long import long_test
+from tests.support.long import long_test
 from tests.unit.cluster.network import Faults, Network
 
 BAD = Faults(loss=0.05, twice=0.1, delay=0.1)

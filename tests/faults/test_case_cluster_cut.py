@@ -20,8 +20,8 @@ from twisted.trial import unittest
 from sora.app.control.client import ServerNotRunning, send_control_request
 from sora.core.process_requests import CLUSTER_STATUS, CONNECTIONS_KICK
 from tests.faults.network_hosts import NetworkHosts, can_create_hosts
-from tests.long import long_test
-from tests.needs import require
+from tests.support.long import long_test
+from tests.support.needs import require
 
 CHECKOUT: Final = Path(__file__).resolve().parents[2]
 PORT, BACKEND_PORT = 1143, 1430

@@ -8,7 +8,7 @@ from tests.faults.database_fault_case import DatabaseFaultCase
 from tests.faults.faulty_proxy import Direction
 from tests.faults.kill_points import STORE_FLAGS
 from tests.integration.serving import message
-from tests.long import long_test
+from tests.support.long import long_test
 
 INSERT = rb"add_messages?\("
 TRANSFER = rb"copy_or_move_messages\("

@@ -10,13 +10,13 @@ from twisted.internet import reactor
 from sora import aio
 from sora.recovery.storage_check import ORPHAN_AGE, StorageCheck
 from sora.storage.postgres.store import PostgresStore
-from tests.faults.clients import NoAnswer
 from tests.faults.database_fault_case import RECOVERY_TIMEOUT, DatabaseFaultCase
 from tests.faults.faulty_proxy import Direction, FaultAction
 from tests.faults.standby import start_pair
-from tests.findings import iterate_findings
 from tests.integration.serving import in_thread, message
-from tests.long import long_test
+from tests.support.async_clients import NoAnswer
+from tests.support.findings import iterate_findings
+from tests.support.long import long_test
 
 
 class _FutureClock:

@@ -15,8 +15,8 @@ from typing import Any
 from twisted.internet.threads import deferToThread
 
 from tests.faults.dovecot_process import DovecotProcess, require_dovecot
-from tests.integration.admin.test_admin import USER, AdminCase
-from tests.long import long_test
+from tests.integration.admin.admin_case import USER, AdminCase
+from tests.support.long import long_test
 
 MESSAGES = int(os.environ.get("SORA_DOVECOT_MESSAGES", "5000"))
 MAILBOXES = ("INBOX", "Work", "Work/2026", "Work/2026/Entw&APw-rfe", "&ZeVnLIqe-", "50% off", "Sent Items", "a b")

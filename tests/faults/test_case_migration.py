@@ -18,7 +18,7 @@ from sora.storage.postgres.store import PostgresStore
 from tests.faults.environment import ServerEnvironment
 from tests.faults.faulty_proxy import HOST, Direction, FaultAction, FaultyProxy, PostgresFraming, ProxyFault
 from tests.integration.database import PORT, server
-from tests.long import long_test
+from tests.support.long import long_test
 
 VERSIONS = [delta.version for delta in migrate.load_deltas()]
 RECORD = rb"INSERT INTO schema_version"

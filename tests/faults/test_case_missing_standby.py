@@ -15,7 +15,7 @@ from tests.faults.database_fault_case import DatabaseFaultCase
 from tests.faults.standby import PRIMARY_SETTINGS
 from tests.integration.database import Server
 from tests.integration.serving import in_thread, message
-from tests.long import long_test
+from tests.support.long import long_test
 
 CANCEL = "SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
 

@@ -13,7 +13,7 @@ from tests.faults.database_fault_case import DatabaseFaultCase
 from tests.faults.faulty_s3 import TEMPORARY_FAULTS, AnswerFault, RandomS3Faults, S3Fault
 from tests.integration.s3.fake_s3 import Fault
 from tests.integration.serving import message
-from tests.long import long_test
+from tests.support.long import long_test
 from tests.unit.extraction.samples import attach_files
 
 QUICK = '[uploader]\nwake_interval = "0.1s"\nretry_interval = "0.1s"\nretry_max = "1s"\nlease = "1s"\n'

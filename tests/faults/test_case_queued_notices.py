@@ -22,7 +22,7 @@ from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import new_message
 from tests.faults.standby import start_pair
 from tests.integration.database import Server
-from tests.long import long_test
+from tests.support.long import long_test
 
 ACTOR = Actor(None, "", "test", "")
 WAITING = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"

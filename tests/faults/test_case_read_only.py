@@ -6,7 +6,7 @@ from tests.faults.database_fault_case import RECOVERY_TIMEOUT, DatabaseFaultCase
 from tests.faults.standby import PRIMARY_SETTINGS
 from tests.integration.database import Server
 from tests.integration.serving import in_thread, message
-from tests.long import long_test
+from tests.support.long import long_test
 
 WRITES = (
     "UID STORE 1 +FLAGS (\\Flagged)",

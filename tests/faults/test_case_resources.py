@@ -20,12 +20,12 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial import unittest
 
 from sora import aio
-from tests.faults import clients
-from tests.faults.clients import NoAnswer
 from tests.faults.environment import PASSWORD, Layout
 from tests.faults.kill import USERS, KillRun
-from tests.long import long_test
-from tests.needs import require
+from tests.support import async_clients as clients
+from tests.support.async_clients import NoAnswer
+from tests.support.long import long_test
+from tests.support.needs import require
 
 DISK = "200m"
 MEMORY_SHORTAGES = ((16 << 20, 24 << 20), (1 << 20, 1 << 20), (20 << 20, 6 << 20), (0, 60_000), (40 << 20, 10 << 20))

@@ -21,7 +21,7 @@ from tests.faults.database_fault_case import DatabaseFaultCase
 from tests.faults.standby import start_pair
 from tests.integration.database import Server
 from tests.integration.serving import in_thread, message
-from tests.long import long_test
+from tests.support.long import long_test
 
 WAITING = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
 CHANGE = "UPDATE accounts SET created_at = now()"

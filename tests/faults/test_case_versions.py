@@ -9,7 +9,7 @@ from sora import aio
 from sora.embedded import status as cluster
 from tests.integration.embedded.embedded_states import SKIP, OwnerProcess, run
 from tests.integration.embedded.embedded_versions import VersionTests
-from tests.long import long_test
+from tests.support.long import long_test
 
 
 @long_test

@@ -22,7 +22,7 @@ from tests.faults.faulty_proxy import (
     RandomProxyFaults,
 )
 from tests.integration.database import DatabaseTests, server
-from tests.long import long_test
+from tests.support.long import long_test
 
 SENT = bytes(range(256)) * 8
 

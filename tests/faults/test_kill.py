@@ -21,7 +21,7 @@ from tests.faults.kill_points import (
     KillPlan,
     draw_plan,
 )
-from tests.long import long_test
+from tests.support.long import long_test
 
 FAULT_COUNT = 10
 """The number of connections with a fault after which the accounts are checked."""

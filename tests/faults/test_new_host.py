@@ -1,9 +1,9 @@
 """A host that quickstart has set up is backed up, and `restore --new-host` brings it back on an empty one."""
 
 from tests.integration.clients.bare_host import make_isolated_command
-from tests.integration.clients.programs import BIN, run
-from tests.integration.clients.test_quickstart import LIMIT, BareHostTestCase
-from tests.long import long_test
+from tests.integration.clients.bare_host_case import LIMIT, BareHostTestCase
+from tests.support.long import long_test
+from tests.support.programs import BIN, run
 
 # Both hosts lack systemd, so quickstart and the restore end with 75, and the scripts start the server.
 COMMON = """

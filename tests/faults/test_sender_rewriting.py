@@ -3,10 +3,10 @@
 import sys
 
 from tests.integration.clients.bare_host import make_isolated_command
-from tests.integration.clients.programs import BIN, run
-from tests.integration.clients.test_quickstart import LIMIT, BareHostTestCase
-from tests.long import long_test
-from tests.needs import require
+from tests.integration.clients.bare_host_case import LIMIT, BareHostTestCase
+from tests.support.long import long_test
+from tests.support.needs import require
+from tests.support.programs import BIN, run
 
 EXCHANGE = """
 import smtplib, socket

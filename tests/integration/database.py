@@ -29,7 +29,7 @@ from sora.storage.postgres.connection.change_page import ChangePage
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.store import PostgresStore
 from tests.integration.kept_connections import KeptConnections
-from tests.integration.once_per_run import make_once
+from tests.support.once_per_run import make_once
 
 UNPRIVILEGED = 65534
 _PR_SET_PDEATHSIG = 1

@@ -25,8 +25,8 @@ from sora.config.load import parse_configuration
 from sora.core.listening import TcpAddress
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.protocols.sasl.passwords import hash_password
-from tests.integration import warm
 from tests.integration.database import DatabaseTests
+from tests.support import warm
 
 ANNA = "anna@example.org"
 PASSWORD = "a secret"

@@ -15,8 +15,8 @@ from twisted.trial import unittest
 
 from tests import contained
 from tests.contained import DIRECTORY_PREFIX, clean_up_killed_runs, find_processes, make_locked_directory
-from tests.integration.clients.programs import CHECKOUT
-from tests.long import long_test
+from tests.support.long import long_test
+from tests.support.programs import CHECKOUT
 
 CONTAINED = (sys.executable, "-m", "tests.contained")
 

@@ -25,7 +25,7 @@ from sora.mail.texts.attachment_reader import AttachmentReader
 from sora.mime import attached_files
 from sora.protocols.jmap.file_snippets import show_file_matches
 from sora.storage.attachment_texts import encode_attachment_texts, find_matching_parts
-from tests.long import long_test
+from tests.support.long import long_test
 from tests.system.letters import write_docx
 from tests.unit.extraction.samples import attach_files, make_open_document, make_pdf, make_zip
 

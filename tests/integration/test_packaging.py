@@ -11,8 +11,8 @@ from pathlib import Path
 
 from twisted.trial import unittest
 
-from tests.host_guard import HOST_PATH
-from tests.long import long_test
+from tests.support.host_guard import HOST_PATH
+from tests.support.long import long_test
 
 ROOT = Path(__file__).resolve().parents[2]
 SOURCES = (

@@ -13,8 +13,8 @@ from sora.storage.interfaces.model import FetchWant
 from tests.dialogs.connections import MemoryClient, TcpClient
 from tests.dialogs.script import Account, Dialog
 from tests.dialogs.world import MemoryDialogServer, TcpDialogServer
-from tests.memory_objects import MemoryObjects
 from tests.model.account import AccountContents
+from tests.support.memory_objects import MemoryObjects
 
 _USER = "demo@example.org"
 _WORKER_COUNT = 2

@@ -5,9 +5,9 @@ from hypothesis import strategies as st
 from twisted.internet.defer import Deferred
 from twisted.trial import unittest
 
-from tests.long import long_test
 from tests.model.actions import ACTIONS, FREQUENT_ACTIONS, Action
 from tests.model.run import run_in_memory
+from tests.support.long import long_test
 
 ACTION_LISTS = st.lists(
     st.tuples(

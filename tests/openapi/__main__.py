@@ -7,8 +7,8 @@ import sys
 import urllib.request
 from pathlib import Path
 
-from tests.integration.clients.lab import Lab
-from tests.integration.clients.programs import free_ports
+from tests.support.lab import Lab
+from tests.support.programs import free_ports
 
 HOST = "127.0.0.1"
 KEY = "a-key-for-tests"

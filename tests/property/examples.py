@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from hypothesis import given, settings
 
-from tests.long import long_test
+from tests.support.long import long_test
 
 SHORT_RUN_DIVISOR: Final = 8
 

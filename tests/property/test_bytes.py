@@ -5,9 +5,9 @@ import base64
 from twisted.trial import unittest
 
 from tests.dialogs.world import MemoryDialogServer
-from tests.long import long_test
 from tests.property import bytes_kept
 from tests.property.odd_mail import corpus
+from tests.support.long import long_test
 
 APPENDED = 220
 DELIVERED = 120

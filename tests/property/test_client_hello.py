@@ -5,7 +5,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from sora.protocols.wire import client_hello
 from tests.property.examples import check_property
-from tests.unit.protocols.wire.test_client_hello import EXTENSIONS, hello, vector
+from tests.unit.protocols.wire.hello_samples import EXTENSIONS, hello, vector
 
 _HOST = st.binary(min_size=1, max_size=255)
 

@@ -12,8 +12,8 @@ from sora.mail.emails.account_view_cache import AccountViewCache
 from sora.servers.jmap.calls.kept_queries import KeptQueries
 from sora.servers.jmap.email import email_query
 from sora.storage.interfaces.model import FlagChange
-from tests.long import long_test
-from tests.unit.servers.jmap import test_changes
+from tests.support.long import long_test
+from tests.unit.servers.jmap.random_changes import HIDING_ACTIONS, RandomChanges
 from tests.unit.servers.user_api.user_api_case import ANN
 
 SORTS = (
@@ -27,11 +27,11 @@ SORTS = (
 )
 
 
-class FollowedListsTests(test_changes.RandomChanges):
+class FollowedListsTests(RandomChanges):
     """Other programs change an account at random, while a client asks for some of its lists."""
 
     round_count = 8
-    actions = [*test_changes.HidingTests.actions, "converse", "converse", "converse", "mark", "mark", "rename"]
+    actions = [*RandomChanges.actions, *HIDING_ACTIONS, "converse", "converse", "converse", "mark", "mark", "rename"]
     seed = 1
 
     def setUp(self) -> None:

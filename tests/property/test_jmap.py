@@ -30,11 +30,8 @@ from sora.protocols.jmap.states import (
 from sora.protocols.jmap.submission_envelope import check_recipients, read_envelope, read_sent_header
 from sora.servers.jmap.table import METHODS
 from tests.property.examples import check_property
+from tests.property.json_values import JSON, NAMES
 
-WORDS = """accountId ids filter sort operator conditions AND OR NOT inMailbox text from header before minSize hasKeyword
-property isAscending
-keyword #ids resultOf name path /ids /list/*/id * $seen keywords/$seen mailboxIds/F1 receivedAt F1 a/b"""
-NAMES = some.sampled_from(WORDS.split())
 MAIL_LINES = b"""Content-Type: multipart/mixed; boundary=b
 Content-Type: multipart/alternative; boundary=c
 Content-Type: text/html
@@ -48,12 +45,6 @@ text \xff
 --c
 --c--
 """
-LEAVES = some.none() | some.booleans() | some.integers() | some.floats() | some.text(max_size=20) | NAMES
-JSON: Any = some.recursive(
-    LEAVES,
-    lambda inner: some.lists(inner, max_size=4) | some.dictionaries(NAMES | some.text(max_size=8), inner, max_size=4),
-    max_leaves=25,
-)
 OBJECTS = some.dictionaries(NAMES | some.text(max_size=8), JSON, max_size=6)
 NUMBERS = some.integers(0, 2**63 - 1)
 POSITIONS = some.dictionaries(

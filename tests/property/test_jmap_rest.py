@@ -13,7 +13,7 @@ from sora.protocols.jmap.blob_data import read_new_blob, show_blob
 from sora.protocols.jmap.errors import SetError
 from sora.protocols.jmap.snippets import PREVIEW_SIZE_MAX, mark_preview, mark_subject
 from tests.property.examples import check_property
-from tests.property.test_jmap import JSON
+from tests.property.json_values import JSON
 
 TEXTS = some.text(some.sampled_from("aAbB ß&<\u0301é\ufb01日\0\n") | some.characters(codec="utf-8"), max_size=60)
 PARTS = some.dictionaries(

@@ -26,8 +26,8 @@ from sora.servers.imap.fetch_excerpts import list_item_spans
 from sora.servers.imap.fetch_items import MessageSections
 from sora.servers.jmap.calls.blobs import cut_part
 from sora.storage.interfaces.model import FetchRow
-from tests.long import long_test
 from tests.property.odd_mail import corpus
+from tests.support.long import long_test
 
 TRACE = b"Return-Path: <a@b.c>\r\nReceived: by x\r\n\tfor y\r\n"
 SELECTIONS = (

@@ -12,9 +12,9 @@ from sora.storage.interfaces.model import Actor, FlagChange, MailboxByName
 from tests.dialogs.connections import MemoryClient
 from tests.dialogs.script import Account, Dialog, make_numbered_message
 from tests.dialogs.world import MemoryDialogServer
-from tests.long import long_test
 from tests.model.qresync_cache import parse_vanished
 from tests.property.imap_client import ImapClient
+from tests.support.long import long_test
 
 USER = "anna@example.org"
 FIRST = 6

@@ -6,7 +6,7 @@ import sys
 import time
 from pathlib import Path
 
-from tests.integration import warm
+from tests.support import warm
 from tests.system.clock import restart_with_movable_clock
 from tests.system.installation import PORT_COUNT
 from tests.system.run import ESSENTIAL_STEPS, FIRST_STEPS, SeededRun, choose_step

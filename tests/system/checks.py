@@ -13,8 +13,8 @@ from sora.storage.seal import KeyRing, open_sealed_object
 from tests.faults.oracle import compute_digest
 from tests.model.account import SEEN
 from tests.model.qresync_cache import QresyncCache, parse_uid_and_flags
+from tests.support.blocking_clients import BlockingImapClient, BlockingJmapClient, eventually, expect
 from tests.system import letters
-from tests.system.clients import BlockingImapClient, BlockingJmapClient, eventually, expect
 from tests.system.model import OUTSIDE, MailCopy, Person
 from tests.system.world import ClientMemory, World
 

@@ -18,11 +18,12 @@ import attrs
 from twisted.internet import reactor
 from twisted.internet.threads import blockingCallFromThread
 
-from tests.integration import database, warm
-from tests.integration.clients.programs import free_ports
+from tests.integration import database
 from tests.integration.s3 import fake_s3
 from tests.integration.servers import ldap_server
-from tests.system.clients import RecordingRelay, eventually, expect, request
+from tests.support import warm
+from tests.support.blocking_clients import RecordingRelay, eventually, expect, request
+from tests.support.programs import free_ports
 from tests.system.model import DOMAIN, SECOND_DOMAIN
 
 API_KEY = "the-key-of-the-system-test"

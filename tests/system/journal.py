@@ -20,7 +20,7 @@ from sora.storage.postgres.schema.journal_tables import (
     RecordedTable,
     read_recorded_tables,
 )
-from tests.system.clients import eventually, expect
+from tests.support.blocking_clients import eventually, expect
 from tests.system.installation import Installation
 
 _SCRATCH = "replayed"

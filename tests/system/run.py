@@ -13,8 +13,8 @@ from pathlib import Path
 
 import attrs
 
+from tests.support.blocking_clients import BrokenPromise, eventually
 from tests.system import checks, journal, steps
-from tests.system.clients import BrokenPromise, eventually
 from tests.system.installation import Installation, SystemSettings
 from tests.system.steps.table import STEPS
 from tests.system.world import NotPossible, World

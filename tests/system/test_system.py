@@ -5,9 +5,9 @@ import sys
 
 from twisted.trial import unittest
 
-from tests.integration.clients.programs import CHECKOUT
-from tests.long import long_test
-from tests.needs import require
+from tests.support.long import long_test
+from tests.support.needs import require
+from tests.support.programs import CHECKOUT
 from tests.system.run import shrink_steps
 
 

@@ -12,9 +12,9 @@ from urllib.parse import quote, urlencode
 
 import attrs
 
-from tests.integration import warm
 from tests.model.qresync_cache import QresyncCache
-from tests.system.clients import (
+from tests.support import warm
+from tests.support.blocking_clients import (
     BlockingImapClient,
     BlockingJmapClient,
     eventually,

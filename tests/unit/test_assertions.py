@@ -10,7 +10,7 @@ from pathlib import Path
 
 from twisted.trial import unittest
 
-from tests.long import long_test
+from tests.support.long import long_test
 
 TESTS = Path(__file__).resolve().parents[1]
 ASSERTION = re.compile(

@@ -7,7 +7,7 @@ from twisted.internet.task import Clock
 from twisted.trial import unittest
 
 from sora.storage.interfaces.model import NewMailbox
-from tests.blocking_store import BlockingStore, StoreReplaced
+from tests.support.blocking_store import BlockingStore, StoreReplaced
 
 ANN = "ann@example.org"
 

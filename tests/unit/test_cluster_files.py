@@ -12,7 +12,7 @@ from twisted.trial import unittest
 from sora.config.load import parse_configuration
 from tests.cluster.cell import list_missing_programs
 from tests.cluster.mail_load import AccountRecord, StoredLetter
-from tests.needs import require
+from tests.support.needs import require
 
 
 class ClusterFileTests(unittest.SynchronousTestCase):

@@ -14,7 +14,7 @@ from sora.config.model import Configuration
 from sora.config.outgoing import RelaySection
 from sora.core.errors import ConfigurationInvalid
 from sora.core.listening import TcpAddress
-from tests.needs import require
+from tests.support.needs import require
 
 ETC: Final = Path(__file__).resolve().parents[2] / "etc"
 COMPOSE: Final = ETC / "compose.yaml"

@@ -3,6 +3,7 @@
 import re
 from pathlib import Path
 
+import grimp
 from docs.generator.events import find_logged_events, read_explanations
 from twisted.trial import unittest
 
@@ -28,6 +29,15 @@ class ConventionTests(unittest.SynchronousTestCase):
             for name in CLASS_STATEMENT.findall(path.read_text()):
                 files.setdefault(name, []).append(str(path.relative_to(ROOT)))
         self.assertEqual({name: where for name, where in files.items() if len(where) > 1}, {})
+
+    def test_no_module_imports_a_test_module(self) -> None:
+        """What tests share belongs in `tests/support`, or beside them in a module without tests."""
+        imports = grimp.build_graph("tests", cache_dir=None)
+        importers = {
+            name: imports.find_modules_that_directly_import(name) for name in imports.modules if ".test_" in name
+        }
+        self.assertIn(__name__, importers)
+        self.assertEqual({name: modules for name, modules in importers.items() if modules}, {})
 
     def test_every_module_has_a_docstring(self) -> None:
         silent = [

@@ -22,6 +22,7 @@ from sora.protocols.imap import states
 from sora.servers.imap.table import COMMANDS
 from sora.servers.user_api.table import OPERATIONS as USER_OPERATIONS
 from sora.sieve.compile import EXTENSIONS
+from tests.documentation.example_files import NEW_FILES
 from tests.documentation.pages import CLEAN_DEBIAN, GUIDES, has_shape, list_blocks
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -36,16 +37,6 @@ COMMAND = re.compile(r"(?m)^(apt-get|cat|install|mkdir|sora-admin|systemctl|user
 LINK = re.compile(r"\]\(([^)\s]+)\)")
 FILES = frozenset({"md", "toml", "py", "txt", "sql", "conf", "pem", "key", "cf", "service", "lock", "pid"})
 """What follows the dot of a file's name, not of a setting's."""
-
-
-NEW_FILES = {
-    "src/sora/servers/imap/echo.py",
-    "src/sora/admin/commands/age.py",
-    "src/sora/jobs/probe.py",
-    "tests/unit/jobs/test_probe.py",
-    "src/sora/storage/postgres/schema/deltas/NNNN_what.sql",
-}
-"""The files that readers are told to create."""
 
 
 @cache

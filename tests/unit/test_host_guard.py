@@ -13,14 +13,14 @@ from pathlib import Path
 from twisted.trial import reporter, unittest
 
 from sora.host.setup import host
-from tests import host_guard, needs
-from tests.host_guard import CHECKOUT
-from tests.needs import Need, require
+from tests.support import host_guard, needs
+from tests.support.host_guard import CHECKOUT
+from tests.support.needs import Need, require
 
 TRY_STATEMENTS = """
 import json, os, shutil, socket, subprocess, sys
 from pathlib import Path
-from tests import host_guard
+from tests.support import host_guard
 from sora.host.setup.host import run_program
 from sora.storage.disk.root_access import FileOwner, write_file_safely
 
@@ -89,7 +89,7 @@ EXPECTED_OUTCOMES = {
 }
 TRY_READ_ONLY_HOST = """
 import os, sys
-from tests import read_only_host
+from tests.support import read_only_host
 host, own = sys.argv[1:]
 read_only_host.SCRATCH_FOLDERS = ()
 read_only_host.make_host_read_only(writable=[own], emptied=[f"{host}/sora.toml"])
@@ -139,7 +139,7 @@ class HostGuardTests(unittest.SynchronousTestCase):
 
     def test_guard_is_installed_for_this_test(self) -> None:
         error = self.assertRaises(host.HostCommandFailed, host.run_program, "whoami")
-        self.assertIn("tests/host_guard.py refuses", str(error))
+        self.assertIn("tests/support/host_guard.py refuses", str(error))
         self.assertFalse(host.has_program("chroot"))
         self.assertFalse(host.has_systemd())
 

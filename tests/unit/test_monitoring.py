@@ -14,8 +14,8 @@ from sora import aio
 from sora.app.monitoring.process_metrics import DiskFigures, ProcessFigures, read_process_metrics
 from sora.config.load import parse_configuration
 from sora.observe import metric_sums, metrics
-from tests.long import long_test
-from tests.needs import require
+from tests.support.long import long_test
+from tests.support.needs import require
 
 ETC = Path(__file__).resolve().parents[2] / "etc"
 ALERTS = ETC / "prometheus-alerts.yml"

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from twisted.trial import unittest
 
-from tests.unit.test_documentation import NEW_FILES
+from tests.documentation.example_files import NEW_FILES
 
 ROOT = Path(__file__).resolve().parents[2]
 PROMISES_PAGE = ROOT / "docs" / "reference" / "guarantees.md"

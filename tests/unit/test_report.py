@@ -11,10 +11,10 @@ from typing import Any
 
 from twisted.trial import unittest
 
-from tests import needs, report
-from tests.integration.clients.programs import run
-from tests.long import long_test
-from tests.needs import Need, require
+from tests.support import needs, report
+from tests.support.long import long_test
+from tests.support.needs import Need, require
+from tests.support.programs import run
 
 
 def report_results(*bodies: Callable[[], object], **options: Any) -> str:

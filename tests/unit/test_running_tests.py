@@ -10,9 +10,9 @@ from functools import cache
 from twisted.trial import unittest
 
 from tests import run
-from tests.long import is_long_test, long_test
 from tests.pauses import ProcessStatus, choose_processes, pause_processes, read_status
 from tests.related import SOURCE, SUITES, RelatedTestFinder, name_module
+from tests.support.long import is_long_test, long_test
 
 make_finder = cache(RelatedTestFinder)
 

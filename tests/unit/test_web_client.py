@@ -14,7 +14,7 @@ from twisted.web.client import ResponseFailed
 
 from sora.aio import start
 from sora.web_client import LimitedWebClient, WebAnswer, parse_retry_after
-from tests.long import long_test
+from tests.support.long import long_test
 
 OK = b"HTTP/1.1 200 OK\r\n"
 

@@ -3,9 +3,6 @@
 import json
 import os
 import time
-from functools import partial
-from pathlib import Path
-from subprocess import CompletedProcess
 
 from twisted.internet.defer import Deferred
 
@@ -15,36 +12,8 @@ from sora.core.errors import AuthenticationFailed
 from sora.core.quota import QuotaLimits
 from sora.storage.disk.object_store import DirectoryObjectStore
 from tests.contract.mail import new_message
-from tests.integration import warm
-from tests.integration.database import DatabaseTests
-from tests.integration.serving import in_thread
-from tests.long import long_test
-
-USER = "user@example.com"
-
-
-class AdminCase(DatabaseTests):
-    """Calls the commands against PostgreSQL."""
-
-    timeout = 300
-
-    async def _set_up(self) -> None:
-        await super()._set_up()
-        self.folder = Path(self.mktemp())
-        self.folder.mkdir()
-        self.objects = self.folder / "objects"
-        self.config = self.folder / "config.toml"
-        self.config.write_text(
-            "[auth]\nbcrypt_cost = 10\n"
-            f'[database]\nhosts = ["{self.settings.socket_dir}"]\nport = {self.settings.port}\n'
-            f'name = "{self.settings.name}"\nallow_unsafe = true\n'
-            '[storage]\nobjects = "objects"\n'
-        )
-
-    async def admin(self, *arguments: str, code: int = 0) -> str:
-        words = ("sora-admin", *arguments, "--config", str(self.config))
-        done: CompletedProcess[str] = await in_thread(partial(warm.run, *words, expect=code))
-        return done.stdout
+from tests.integration.admin.admin_case import USER, AdminCase
+from tests.support.long import long_test
 
 
 class AdminTests(AdminCase):

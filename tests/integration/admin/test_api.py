@@ -10,22 +10,15 @@ from pathlib import Path
 from typing import Any
 
 from sora.core.listening import TcpAddress
-from tests.integration import warm
-from tests.integration.servers.test_user_api import TABLE as USER_API
-from tests.integration.servers.test_user_api import Browser, Listener
+from tests.integration.admin.admin_case import KEY, TABLE
+from tests.integration.servers.user_api_clients import TABLE as USER_API
+from tests.integration.servers.user_api_clients import Browser, Listener
 from tests.integration.serving import ANNA, HOST, ServiceTests, in_thread, message
-from tests.long import long_test
-from tests.needs import require
+from tests.support import warm
+from tests.support.long import long_test
+from tests.support.needs import require
 
 ROOT = Path(__file__).resolve().parents[3]
-KEY = "your-secure-api-key-here"
-TABLE = f"""
-[servers.http_api]
-start = true
-addr = "{HOST}:0"
-api_key = "{KEY}"
-allowed_hosts = ["127.0.0.1", "10.0.0.0/8"]
-"""
 SCRIPT_COMMANDS = (
     r"""curl -H "Authorization: Bearer $API_KEY" \
   http://localhost:8080/api/v1/accounts""",

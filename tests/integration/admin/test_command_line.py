@@ -11,9 +11,9 @@ from pathlib import Path
 import psycopg2
 
 from sora.core.listening import TcpAddress
-from tests.integration import warm
 from tests.integration.serving import ANNA, HOST, ServiceTests, in_thread, message
-from tests.long import long_test
+from tests.support import warm
+from tests.support.long import long_test
 
 SCRIPT_COMMANDS = """\
 ./sora-admin accounts create --config config.toml --email user@example.com --password pass

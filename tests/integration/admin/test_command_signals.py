@@ -6,7 +6,7 @@ import sys
 
 from twisted.trial import unittest
 
-from tests.long import long_test
+from tests.support.long import long_test
 
 SCRIPT = """
 import signal, sys

@@ -8,10 +8,10 @@ from sora.storage.interfaces.audit_trail import AuditEvent, AuditQuery
 from sora.storage.interfaces.identities import IdentitySettings, make_address_id
 from sora.storage.interfaces.model import Actor, NewMailbox
 from tests.contract.mail import new_message
+from tests.integration.admin.admin_case import USER
 from tests.integration.admin.dovecot_maildir import mail
-from tests.integration.admin.test_admin import USER
-from tests.integration.admin.test_maildir import MaildirCase
-from tests.long import long_test
+from tests.integration.admin.maildir_case import MaildirCase
+from tests.support.long import long_test
 
 NOBODY = Actor(None, "", "", "")
 MARRIED = "married@" + USER.partition("@")[2]

@@ -14,9 +14,9 @@ from sora.mail.account_report import AccountReport
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.migration.mail_files import import_run
 from sora.storage.disk.object_store import DirectoryObjectStore
+from tests.integration.admin.admin_case import USER, AdminCase
 from tests.integration.admin.dovecot_maildir import mail
-from tests.integration.admin.test_admin import USER, AdminCase
-from tests.integration.admin.test_maildir import OpenStores
+from tests.integration.admin.maildir_case import OpenStores
 
 FROM = b"From ann@example.com Mon Jan  1 10:00:00 2024\r\n"
 

@@ -18,9 +18,9 @@ from sora.migration.pull.remote import RemoteAccount
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.model import FetchWant, FlagChange
 from tests.integration.admin.gmail_server import TOKEN, Gmail
-from tests.integration.admin.test_maildir import OpenStores
+from tests.integration.admin.maildir_case import OpenStores
 from tests.integration.serving import ANNA, HOST, PASSWORD, ServiceTests, in_thread, message
-from tests.long import long_test
+from tests.support.long import long_test
 
 BOB = "bob@example.org"
 

@@ -17,7 +17,6 @@ from sora.core.errors import (
     AccountMoved,
     DatabaseUnavailable,
     Impossible,
-    NoSuchAccount,
 )
 from sora.core.ids import PermanentId
 from sora.core.rights import RightsEdit, parse_rights
@@ -26,12 +25,10 @@ from sora.storage.interfaces.accounts import AccountLocation, AccountStatus
 from sora.storage.interfaces.single_sign_on import LinkPurpose, ProviderLink
 from sora.storage.postgres.accounts.lookup import DatabaseLookup
 from sora.storage.postgres.moves.marks import SourceMarks
-from sora.storage.postgres.store import PostgresStore
 from tests.contract.base import ADDRESS, FIRST, HASH
-from tests.integration.cells.test_account_moves import BOB, DOMAIN, MoveTestCase
-from tests.long import long_test
+from tests.integration.cells.move_case import BOB, CATCH_ALL, DOMAIN, NEW, LookupCase
+from tests.support.long import long_test
 
-NEW, CATCH_ALL = "new@example.org", "*@example.org"
 UNKNOWN_ID = PermanentId("12345678-1234-1234-1234-123456789012")
 OLDER_DIRECTORY = """
 CREATE TABLE directory_version AS SELECT 1 AS version;
@@ -41,44 +38,6 @@ UPDATE directory_state SET is_ready = true
 """
 
 REMEDY = ": if both have it, take it from one of the accounts"
-
-
-class LookupCase(MoveTestCase):
-    async def read_id(self) -> PermanentId:
-        return (await self.store.accounts.read_account(ADDRESS)).permanent_id
-
-    async def rename(self) -> None:
-        await self.store.accounts.add_alias(self.account, NEW)
-        await self.store.accounts.make_primary(self.account, NEW)
-        await self.store.accounts.remove_alias(self.account, ADDRESS)
-
-    def restore_copies(self, cell: str = "one") -> None:
-        """Make a cell's left rows live again, as a backup from before the move does."""
-        self.sql(cell, "SET sora.is_moving = on; DELETE FROM move_marks; UPDATE mailboxes SET is_marked = false")
-
-    def list_marks(self, cell: str) -> list[tuple[object, ...]]:
-        return self.sql(cell, "SELECT state, settled_at IS NOT NULL FROM move_marks")
-
-    async def open_node(self) -> PostgresStore:
-        """Return the store of a node of `one` that has all routes in memory."""
-        cells = await self.open_cells('refresh_interval = "1h"', serving=True)
-        self.assertTrue(await cells.router.refresh())
-        cells.stores.doubts_addresses = False
-        return (await cells.open_cell("one")).store
-
-    async def assert_refused(self, store: PostgresStore, address: str = ADDRESS) -> None:
-        await self.assert_fails(AccountMoved, store.accounts.find_login_account(address))
-        await self.assert_fails(AccountMoved, store.accounts.find_recipients([address]))
-        await self.assert_fails(AccountMoved, store.accounts.read_rooms([address]))
-        await self.assert_fails(NoSuchAccount, store.accounts.read_account(address))
-
-    async def assert_free(self, store: PostgresStore) -> None:
-        self.assertIsNone(await store.accounts.find_login_account(ADDRESS))
-        self.assertEqual(await store.accounts.find_recipients([ADDRESS]), {})
-        self.assertIsNone(store.accounts.find_cached_recipient(ADDRESS))
-        self.assertIsNone((await store.accounts.read_rooms([ADDRESS])).get(ADDRESS))
-        self.assertIsNone(await store.accounts.locate_address(ADDRESS))
-        await self.assert_fails(NoSuchAccount, store.accounts.read_account(ADDRESS), "no account")
 
 
 class AccountLocationTests(LookupCase):

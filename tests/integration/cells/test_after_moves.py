@@ -20,10 +20,11 @@ from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.postgres.moves.leftovers import drop_left_addresses
 from sora.storage.postgres.moves.marks import SourceMarks, TargetMarks
 from tests.contract.base import ADDRESS, FIRST, HASH
-from tests.integration import database, warm
-from tests.integration.cells.test_account_moves import BOB, DOMAIN, MoveTestCase
+from tests.integration import database
+from tests.integration.cells.move_case import BOB, DOMAIN, MoveTestCase
 from tests.integration.serving import in_thread
-from tests.long import long_test
+from tests.support import warm
+from tests.support.long import long_test
 from tests.unit.auth.issuer import LINK
 
 CATCH_ALL, OLD, UNKNOWN = "*@example.org", "old@example.org", "nobody@example.org"

@@ -21,10 +21,10 @@ from sora.core.quota import QuotaLimits
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.postgres.cells.own_cell import OwnCell
-from tests.integration import warm
 from tests.integration.cells.cells import CellTests
 from tests.integration.serving import in_thread
-from tests.long import long_test
+from tests.support import warm
+from tests.support.long import long_test
 
 INBOX = [NewMailbox("INBOX")]
 

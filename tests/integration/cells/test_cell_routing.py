@@ -23,7 +23,7 @@ from sora.storage.interfaces.deliveries import Delivery, DeliveryFate
 from sora.storage.postgres.moves.obstacles import find_obstacles, list_domain_accounts, read_contents
 from tests.integration.cells.cells import CELL_HOSTS, CellTests
 from tests.integration.serving import RunningServer, in_thread
-from tests.long import long_test
+from tests.support.long import long_test
 
 ANN, BEN, PASSWORD = "ann@a.example", "ben@b.example", "correct horse battery"
 _PROXIES = {

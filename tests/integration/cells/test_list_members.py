@@ -21,8 +21,8 @@ from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.postgres.cells import hand_overs
 from tests.contract.base import ADDRESS, FIRST, HASH
-from tests.integration.cells.test_account_moves import BOB, DOMAIN, MoveTestCase
-from tests.long import long_test
+from tests.integration.cells.move_case import BOB, DOMAIN, MoveTestCase
+from tests.support.long import long_test
 
 INFO, NEW, GROUP = f"info@{DOMAIN}", f"new@{DOMAIN}", f"$team@{DOMAIN}"
 MAIL = b"From: zoe@example.net\r\nSubject: Lunch?\r\n\r\ntext\r\n"

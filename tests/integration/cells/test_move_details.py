@@ -21,9 +21,9 @@ from sora.storage.postgres.moves.marks import SourceMarks
 from tests.contract.base import ADDRESS, FIRST, HASH
 from tests.contract.mail import new_message
 from tests.integration import database
-from tests.integration.cells.test_account_moves import ALIAS, BOB, DOMAIN, MoveTestCase
+from tests.integration.cells.move_case import ALIAS, BOB, DOMAIN, MoveTestCase
 from tests.integration.s3 import fake_s3
-from tests.long import long_test
+from tests.support.long import long_test
 
 SEALING = f'[storage.sealing]\nenabled = true\nactive = "k"\nkeys = {{ k = "{"07" * 32}" }}\n'
 SUBSCRIPTION = """

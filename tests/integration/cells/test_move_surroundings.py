@@ -20,7 +20,7 @@ from sora.storage.postgres.feed.database_feed import PostgresFeed
 from tests.integration import database
 from tests.integration.cells.cells import CellTests
 from tests.integration.serving import RunningServer, in_thread
-from tests.long import long_test
+from tests.support.long import long_test
 
 ANN, BEN, PASSWORD = "ann@example.org", "ben@example.org", "correct horse battery"
 _SERVER = '[servers.imap]\naddr = "127.0.0.1:0"\n[local_cache]\nenabled = false\n'

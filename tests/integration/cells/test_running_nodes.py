@@ -17,8 +17,8 @@ from sora.host.checks.cell_checks import check_cells
 from sora.host.checks.host_probe import HostProbe
 from sora.storage.postgres.cells.running_nodes import RunningNode, list_running_nodes
 from tests.contract.base import ADDRESS
-from tests.integration.cells.test_account_moves import MoveTestCase
-from tests.long import long_test
+from tests.integration.cells.move_case import MoveTestCase
+from tests.support.long import long_test
 
 _NODE = f"""
 [storage.sealing]

@@ -2,11 +2,9 @@
 
 import time
 from collections.abc import Callable
-from contextlib import closing
 
 from twisted.internet.task import Clock
 
-from sora import aio
 from sora.admin.move.mover import AccountMover
 from sora.core.account_states import AccountKind
 from sora.core.errors import AccountExists, AccountMoved, DatabaseUnavailable, Impossible
@@ -14,7 +12,6 @@ from sora.core.quota import QuotaLimits
 from sora.core.rights import RightsEdit, parse_rights
 from sora.jobs.moves import MoveSettler
 from sora.recovery.database import disconnect_servers, read_facts
-from sora.recovery.journal.writer import JournalWriter
 from sora.storage.interfaces.accounts import AccountChangeScope, AccountStatus, describe_given_up_address
 from sora.storage.interfaces.cells import LostAccounts, OutdatedAccount
 from sora.storage.interfaces.second_factors import FactorKind, NewFactor
@@ -23,35 +20,13 @@ from sora.storage.postgres.cells.comparison import compare_cell
 from sora.storage.postgres.cells.own_cell import OwnCell
 from sora.storage.postgres.moves.marks import SourceMarks, TargetMarks
 from tests.contract.base import ADDRESS, FIRST, HASH
-from tests.integration.cells.test_account_moves import ALIAS, BOB, DOMAIN
-from tests.integration.cells.test_address_lookup import NEW, LookupCase
-from tests.long import long_test
+from tests.integration.cells.move_case import ALIAS, BOB, DOMAIN, NEW, RestoredCellCase
+from tests.support.long import long_test
 
 TEAM = "$team@example.org"
 PHONE = NewFactor(id="phone", kind=FactorKind("totp"), name="Phone", data="sealed", moment=0)
 ENDED_PASSWORD = " (it has a password that was changed or revoked)"
 OTHER_CELLS = "SELECT FROM pg_stat_activity WHERE application_name = 'sora of another cell'"
-
-
-class RestoredCellCase(LookupCase):
-    def note_restore(self, cell: str) -> None:
-        """Write the row again in another transaction, as loading a dump does."""
-        self.sql(cell, "UPDATE cell_comparison SET is_compared = is_compared")
-
-    async def set_back(self, cell: str, moment: float = 1.0, *, is_reviewed: bool = True) -> None:
-        """Record a restore to a moment, which has not ended unless it `is_reviewed`."""
-        journal = (await self.cells.open_cell(cell)).store.journal
-        await (journal.take_over(0, moment=moment) if is_reviewed else journal.begin_restore())
-
-    async def write_journal(self, cell: str) -> None:
-        storage = await self.cells.open_cell(cell)
-        with closing(JournalWriter(storage.store, storage.objects, aio.get_reactor(), operator_keys=[])) as writer:
-            await writer.write_everything()
-
-    def lose_accounts(self) -> None:
-        self.sql("two", "DELETE FROM messages; DELETE FROM accounts WHERE id > 0; DELETE FROM leases WHERE holder = ''")
-        self.sql("two", "UPDATE bodies SET condemned_at = now()")
-        self.note_restore("two")
 
 
 class SilentCommandTests(RestoredCellCase):

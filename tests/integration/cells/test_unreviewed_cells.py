@@ -19,9 +19,9 @@ from sora.host.checks.host_probe import HostProbe
 from sora.recovery.journal.fence import JournalFence
 from sora.recovery.state_gate import CELL_CHECK_LIFETIME
 from tests.contract.base import ADDRESS, FIRST, HASH
-from tests.integration.cells.test_settled_moves import RestoredCellCase
+from tests.integration.cells.move_case import RestoredCellCase
 from tests.integration.recovery.installation import RESTART_POSTGRESQL
-from tests.long import long_test
+from tests.support.long import long_test
 
 EVE = "eve@two.example"
 

@@ -14,7 +14,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from tests.host_guard import HOST_PATH, PROGRAMS_VARIABLE
+from tests.support.host_guard import HOST_PATH, PROGRAMS_VARIABLE
 
 UNSHARE: Final = (
     "unshare",

@@ -12,7 +12,7 @@ from twisted.trial.unittest import TestCase
 
 from tests.faults.dovecot_process import require_dovecot
 from tests.integration.serving import HOST, TIMEOUT
-from tests.needs import require
+from tests.support.needs import require
 
 PASSWORD = "secret"
 CONFIGURATION = """

@@ -11,12 +11,12 @@ from pathlib import Path
 from typing import Final
 
 from sora.protocols.sasl.passwords import hash_password
-from tests.integration import warm
 from tests.integration.clients.dovecot_server import PASSWORD, SERVICES, start
-from tests.integration.clients.programs import environment
 from tests.integration.clients.working import MAILBOXES, PATIENCE, Reader, Sender, Worker
 from tests.integration.proxy.proxying import ProxyTests
 from tests.integration.serving import ANNA, HOST, in_thread
+from tests.support import warm
+from tests.support.programs import environment
 
 DOVECOT_HOST: Final = "127.0.0.2"
 """Where Dovecot listens: proxies tell servers apart by their hosts."""
@@ -109,3 +109,14 @@ class MovingTests(ProxyTests):
         if not reader.problems:
             await in_thread(reader.verify_all, sender.taken)
         self.assertEqual((sender.problems, reader.problems), ([], []))
+
+
+ENCRYPTION: Final = """
+mail_plugins = zlib mail_crypt
+plugin {{
+  mail_crypt_global_private_key = <{folder}/private.pem
+  mail_crypt_global_public_key = <{folder}/public.pem
+  mail_crypt_save_version = 2
+  zlib_save = gz
+}}
+"""

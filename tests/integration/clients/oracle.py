@@ -12,7 +12,7 @@ from typing import Any
 
 import attrs
 
-from tests.integration.clients.lab import Account, Lab
+from tests.support.lab import Account, Lab
 
 FETCHED = re.compile(rb"\d+ \(UID (\d+) FLAGS \(([^)]*)\) BODY\[\] \{\d+\}$")
 TRACE = re.compile(rb"(?:(?:Return-Path|Delivered-To|Received):[^\r\n]*\r\n(?:[ \t][^\r\n]*\r\n)*)+\Z")

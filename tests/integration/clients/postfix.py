@@ -6,8 +6,8 @@ import time
 from pathlib import Path
 from typing import Any
 
-from tests.integration.clients.programs import die_with_parent, environment, free_ports, run, wait_until_listening
-from tests.needs import require
+from tests.support.needs import require
+from tests.support.programs import die_with_parent, environment, free_ports, run, wait_until_listening
 
 MAIN = """
 compatibility_level = 3.6

@@ -10,7 +10,7 @@ from fcntl import ioctl
 from pathlib import Path
 from termios import TIOCSWINSZ
 
-from tests.integration.clients.programs import ProgramFailed, environment
+from tests.support.programs import ProgramFailed, environment
 
 LINES, COLUMNS = 50, 160
 

@@ -11,11 +11,11 @@ from typing import Any
 
 from twisted.trial import unittest
 
-from tests.integration.clients.lab import Lab
-from tests.integration.clients.programs import free_ports, run
-from tests.integration.package_resources import share_in_package
-from tests.long import long_test
-from tests.needs import require
+from tests.support.lab import Lab
+from tests.support.long import long_test
+from tests.support.needs import require
+from tests.support.package_resources import share_in_package
+from tests.support.programs import free_ports, run
 from tests.unit.net.authorities import ROOT, UNRELATED, Authority
 
 SERVERS = """

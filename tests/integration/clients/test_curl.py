@@ -3,11 +3,11 @@
 from typing import ClassVar
 
 from tests.integration.clients import corpus, oracle
-from tests.integration.clients.lab import ClientTestCase
-from tests.long import long_test
+from tests.integration.clients.client_programs import LOGIN_DENIED
+from tests.support.lab import ClientTestCase
+from tests.support.long import long_test
 
 UNTRUSTED = 60
-LOGIN_DENIED = 67
 
 
 @long_test

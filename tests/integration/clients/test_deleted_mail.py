@@ -8,13 +8,13 @@ from pathlib import Path
 from twisted.trial import unittest
 
 from tests.integration.clients import corpus, maildirs, oracle
-from tests.integration.clients.lab import Lab
+from tests.integration.clients.client_programs import CONFIGURATION, LIMIT, MARK
 from tests.integration.clients.oracle import checked
-from tests.integration.clients.programs import run
-from tests.integration.clients.test_mbsync import CONFIGURATION, LIMIT, MARK
-from tests.integration.package_resources import share_in_package
-from tests.long import long_test
-from tests.needs import require
+from tests.support.lab import Lab
+from tests.support.long import long_test
+from tests.support.needs import require
+from tests.support.package_resources import share_in_package
+from tests.support.programs import run
 
 DELETED_MAILBOX = '"Recently Deleted/INBOX"'
 

@@ -7,10 +7,10 @@ from base64 import b64encode
 from typing import Any
 
 from tests.integration.clients.dovecot_server import PASSWORD, SERVICES, start
-from tests.integration.clients.programs import free_ports
 from tests.integration.proxy.proxying import Client, ProxyTests
 from tests.integration.serving import ANNA, HOST, TIMEOUT, in_thread
-from tests.long import long_test
+from tests.support.long import long_test
+from tests.support.programs import free_ports
 
 
 @long_test

@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import ClassVar
 
 from tests.integration.clients import corpus, oracle
-from tests.integration.clients.lab import ClientTestCase
-from tests.integration.clients.programs import environment
-from tests.long import long_test
+from tests.support.lab import ClientTestCase
+from tests.support.long import long_test
+from tests.support.programs import environment
 
 NO_MAIL = 1
 KEEPER = """#!/bin/sh

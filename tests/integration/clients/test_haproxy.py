@@ -11,11 +11,11 @@ from typing import Any
 from twisted.trial import unittest
 
 from tests.integration.clients import corpus, oracle
-from tests.integration.clients.lab import Account, Lab
-from tests.integration.clients.programs import die_with_parent, free_ports, run, wait_until_listening
-from tests.integration.package_resources import share_in_package
-from tests.long import long_test
-from tests.needs import require
+from tests.support.lab import Account, Lab
+from tests.support.long import long_test
+from tests.support.needs import require
+from tests.support.package_resources import share_in_package
+from tests.support.programs import die_with_parent, free_ports, run, wait_until_listening
 
 PROXY = "127.0.0.77"
 """HAProxy's source address, which differs from every client's."""

@@ -8,8 +8,8 @@ from imapclient import IMAPClient
 from imapclient.exceptions import LoginError
 
 from tests.integration.clients import corpus, oracle
-from tests.integration.clients.lab import Account, ClientTestCase
-from tests.long import long_test
+from tests.support.lab import Account, ClientTestCase
+from tests.support.long import long_test
 
 SUBJECTS = ("Budget", "Grüße aus Köln", "Re: Budget", "apples", "Re: Budget")
 

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from typing import Any
 
 from tests.integration.clients import corpus, oracle
-from tests.integration.clients.lab import ClientTestCase
 from tests.integration.clients.oracle import checked
+from tests.support.lab import ClientTestCase
 
 
 def hang_up(client: imaplib.IMAP4) -> None:

@@ -6,8 +6,8 @@ import signal
 from twisted.trial import unittest
 
 from tests.integration.clients import corpus, oracle
-from tests.integration.clients.lab import Account, Lab, shared_lab
-from tests.long import long_test
+from tests.support.lab import Account, Lab, shared_lab
+from tests.support.long import long_test
 
 
 class RestartTests(unittest.SynchronousTestCase):

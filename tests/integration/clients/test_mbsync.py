@@ -3,38 +3,9 @@
 from typing import ClassVar
 
 from tests.integration.clients import corpus, maildirs, oracle
-from tests.integration.clients.lab import ClientTestCase, messages_wanted
-from tests.long import long_test
-
-CONFIGURATION = """
-IMAPAccount lab
-Host localhost
-Port {port}
-User {user}
-Pass {password}
-SSLType IMAPS
-CertificateFile {certificate}
-
-IMAPStore far
-Account lab
-
-MaildirStore near
-Path {directory}/mail/
-Inbox {directory}/mail/INBOX
-SubFolders Verbatim
-
-Channel both
-Far :far:
-Near :near:
-Patterns *
-Create Both
-Remove Both
-Expunge Both
-SyncState *
-"""
-# mbsync adds this field to every message that it copies, in either direction.
-MARK = (b"X-TUID:",)
-LIMIT = 300.0
+from tests.integration.clients.client_programs import CONFIGURATION, LIMIT, MARK
+from tests.support.lab import ClientTestCase, messages_wanted
+from tests.support.long import long_test
 
 
 @long_test

@@ -6,9 +6,9 @@ from pathlib import Path
 from typing import ClassVar
 
 from tests.integration.clients import corpus, maildirs, oracle
-from tests.integration.clients.lab import ClientTestCase, messages_wanted
 from tests.integration.clients.terminal import run_on_terminal
-from tests.long import long_test
+from tests.support.lab import ClientTestCase, messages_wanted
+from tests.support.long import long_test
 
 CONFIGURATION = """
 set folder = "{scheme}://localhost:{port}/"

@@ -11,13 +11,13 @@ from typing import Any
 
 from twisted.trial import unittest
 
-from tests.integration.clients.lab import Lab
-from tests.integration.clients.programs import run
-from tests.integration.clients.test_curl import LOGIN_DENIED
-from tests.integration.package_resources import share_in_package
+from tests.integration.clients.client_programs import LOGIN_DENIED
 from tests.integration.servers.issuer_server import IssuerServer
-from tests.long import long_test
-from tests.needs import require
+from tests.support.lab import Lab
+from tests.support.long import long_test
+from tests.support.needs import require
+from tests.support.package_resources import share_in_package
+from tests.support.programs import run
 
 OAUTH = """
 [oauth]

@@ -3,8 +3,8 @@
 from typing import ClassVar
 
 from tests.integration.clients import corpus, maildirs, oracle
-from tests.integration.clients.lab import ClientTestCase, messages_wanted
-from tests.long import long_test
+from tests.support.lab import ClientTestCase, messages_wanted
+from tests.support.long import long_test
 
 CONFIGURATION = """
 [general]

@@ -13,7 +13,7 @@ from sora.core import limits
 from sora.sieve.actions import FileAction
 from sora.sieve.compile import compile_script
 from sora.sieve.run import execute_scripts
-from tests.needs import require
+from tests.support.needs import require
 from tests.unit.sieve.scripts import MESSAGE, MIXED, make_run_context
 
 EXTENSIONS = (

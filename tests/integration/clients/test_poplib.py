@@ -4,7 +4,7 @@ import poplib
 import ssl
 
 from tests.integration.clients import corpus, oracle
-from tests.integration.clients.lab import ClientTestCase
+from tests.support.lab import ClientTestCase
 
 
 class PoplibTests(ClientTestCase):

@@ -9,11 +9,11 @@ from typing import ClassVar
 from twisted.trial import unittest
 
 from tests.integration.clients import corpus, oracle
-from tests.integration.clients.lab import ClientTestCase, Lab, messages_wanted
 from tests.integration.clients.postfix import Postfix
-from tests.integration.clients.programs import free_ports
-from tests.long import long_test
-from tests.needs import require
+from tests.support.lab import ClientTestCase, Lab, messages_wanted
+from tests.support.long import long_test
+from tests.support.needs import require
+from tests.support.programs import free_ports
 
 LIMIT = 600.0
 QUEUED_AS = re.compile(rb"with E?SMTP id (\w+)")

@@ -11,11 +11,11 @@ from typing import ClassVar
 from twisted.trial import unittest
 
 from tests.integration.clients import corpus, oracle
-from tests.integration.clients.lab import Account, Lab
 from tests.integration.clients.postfix import Postfix, default
-from tests.integration.clients.programs import free_ports
-from tests.long import long_test
-from tests.needs import require
+from tests.support.lab import Account, Lab
+from tests.support.long import long_test
+from tests.support.needs import require
+from tests.support.programs import free_ports
 
 LIMIT = 60.0
 SERVERS = """

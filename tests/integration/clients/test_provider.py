@@ -18,11 +18,11 @@ from twisted.trial import unittest
 
 from tests.documentation.pages import ROOT, list_blocks
 from tests.integration.clients import oracle
-from tests.integration.clients.lab import Account, Lab
 from tests.integration.clients.postfix import Postfix
-from tests.integration.clients.programs import free_ports
-from tests.long import long_test
-from tests.needs import require
+from tests.support.lab import Account, Lab
+from tests.support.long import long_test
+from tests.support.needs import require
+from tests.support.programs import free_ports
 
 LIMIT = 60.0
 PASSWORD = "a long password"

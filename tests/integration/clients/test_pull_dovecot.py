@@ -18,13 +18,13 @@ from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.migration.pull.pull_account import PullOptions, pull_accounts
 from sora.migration.pull.remote import RemoteAccount
 from sora.storage.disk.object_store import DirectoryObjectStore
-from tests.integration.admin.test_maildir import OpenStores
+from tests.integration.admin.maildir_case import OpenStores
 from tests.integration.clients.dovecot_server import PASSWORD, SERVICES, start
-from tests.integration.clients.programs import free_ports
 from tests.integration.database import DatabaseTests
 from tests.integration.servers.issuer_server import IssuerServer
 from tests.integration.serving import HOST, in_thread, message
-from tests.long import long_test
+from tests.support.long import long_test
+from tests.support.programs import free_ports
 
 ANNA = "anna@example.org"
 MASTER = """

@@ -1,17 +1,10 @@
 """`sora-admin quickstart` sets up a host with Debian's Postfix that receives and sends mail; it can run twice."""
 
-import subprocess
-import tempfile
-from pathlib import Path
-
-from twisted.trial import unittest
-
 from tests.integration.clients.bare_host import make_isolated_command
-from tests.integration.clients.programs import BIN, environment, run
-from tests.long import long_test
-from tests.needs import require
+from tests.integration.clients.bare_host_case import LIMIT, BareHostTestCase
+from tests.support.long import long_test
+from tests.support.programs import BIN, run
 
-LIMIT = 600.0
 # Without a service manager, the first call exits and says what to start. The server runs as root here, because
 # a developer's Python may be in a folder that other users cannot enter.
 SETUP_SCRIPT = """
@@ -37,24 +30,6 @@ kill $server
 wait $server
 trap - EXIT
 """
-
-
-class BareHostTestCase(unittest.SynchronousTestCase):
-    """A test with an isolated host."""
-
-    def setUp(self) -> None:
-        require("postfix", "postsrsd", "mount", "root")
-        made = tempfile.TemporaryDirectory(prefix="sora-host-", ignore_cleanup_errors=True)
-        self.addCleanup(made.cleanup)
-        self.folder = Path(made.name)
-        self.folder.chmod(0o755)
-        probe = self.folder / "probe"
-        probe.mkdir()
-        tried = subprocess.run(
-            make_isolated_command(probe, "true"), capture_output=True, text=True, check=False, env=environment()
-        )
-        if tried.returncode != 0:
-            raise unittest.SkipTest(f"no isolated host can be made here: {' '.join(tried.stderr.split())[-200:]}")
 
 
 class QuickstartTests(BareHostTestCase):

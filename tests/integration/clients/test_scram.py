@@ -6,12 +6,12 @@ from pathlib import Path
 
 from twisted.trial import unittest
 
-from tests.integration.clients.lab import Lab
-from tests.integration.clients.programs import free_ports, run
-from tests.integration.clients.test_mbsync import CONFIGURATION
-from tests.integration.package_resources import share_in_package
-from tests.long import long_test
-from tests.needs import require
+from tests.integration.clients.client_programs import CONFIGURATION
+from tests.support.lab import Lab
+from tests.support.long import long_test
+from tests.support.needs import require
+from tests.support.package_resources import share_in_package
+from tests.support.programs import free_ports, run
 
 USER, PASSWORD = "jörg@example.org", "pässword, =2C"
 SERVER = """

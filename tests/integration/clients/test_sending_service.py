@@ -18,11 +18,11 @@ from sora.host.checks.host_probe import HostProbe
 from sora.host.setup import host
 from sora.host.setup import postfix as postfix_setup
 from sora.host.setup.smarthost import plan_report_settings
-from tests.integration.clients.lab import Lab
 from tests.integration.clients.postfix import Postfix
-from tests.integration.clients.programs import free_ports
-from tests.long import long_test
-from tests.needs import require
+from tests.support.lab import Lab
+from tests.support.long import long_test
+from tests.support.needs import require
+from tests.support.programs import free_ports
 
 LIMIT = 120.0
 AUTHOR = "kim@example.edu"

@@ -4,8 +4,8 @@ import os
 from typing import ClassVar
 
 from tests.integration.clients import oracle
-from tests.integration.clients.lab import ClientTestCase
-from tests.integration.clients.programs import run
+from tests.support.lab import ClientTestCase
+from tests.support.programs import run
 
 SCRIPT = 'require ["fileinto", "mailbox"];\nif header :contains "subject" "anvil" { fileinto :create "Work"; }\n'
 

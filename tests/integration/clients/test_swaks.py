@@ -3,7 +3,7 @@
 from typing import ClassVar
 
 from tests.integration.clients import corpus, oracle
-from tests.integration.clients.lab import ClientTestCase
+from tests.support.lab import ClientTestCase
 
 REFUSED_RECIPIENTS = 24
 

@@ -23,10 +23,10 @@ from sora.embedded import home as homes
 from sora.embedded import startup as servers
 from sora.embedded import status as cluster
 from sora.embedded.postgres import EmbeddedAddress, EmbeddedPostgres
-from tests.integration import warm
 from tests.integration.embedded import postgres_owner
-from tests.integration.once_per_run import lock_shared_path
-from tests.needs import require
+from tests.support import warm
+from tests.support.needs import require
+from tests.support.once_per_run import lock_shared_path
 
 try:
     programs.choose_binaries(Path("/nonexistent"), homes.SystemAccount("", -1, -1), None, None)

@@ -11,7 +11,7 @@ from sora.embedded.postgres import EmbeddedAddress, EmbeddedPostgres
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.schema.migrate import migrate_database
 from tests.integration.embedded.embedded_states import SKIP, StateTests, ask
-from tests.needs import require
+from tests.support.needs import require
 
 
 def installed() -> dict[int, Path]:

@@ -17,8 +17,8 @@ from sora.embedded import home as homes
 from sora.embedded import status as cluster
 from sora.embedded.postgres import find_running_server
 from tests.integration.embedded.embedded_states import ROOT, OwnerProcess, StateTests, ask, run
-from tests.long import long_test
-from tests.needs import require
+from tests.support.long import long_test
+from tests.support.needs import require
 
 
 class EmbeddedTests(StateTests):

@@ -20,8 +20,8 @@ from sora.embedded import home as homes
 from sora.embedded import shutdown
 from sora.embedded import status as cluster
 from tests.integration.embedded.embedded_states import NOBODY, OwnerProcess, StateTests, ask, run
-from tests.long import long_test
-from tests.needs import require
+from tests.support.long import long_test
+from tests.support.needs import require
 
 FILE_EVENTS = ("open", "os.chmod", "os.chown", "os.mkdir", "os.remove", "os.rename", "os.symlink", "shutil.rmtree")
 

@@ -13,7 +13,7 @@ from sora.embedded import status as cluster
 from sora.embedded.postgres import EmbeddedAddress
 from tests.integration.embedded.embedded_states import StateTests, ask, run
 from tests.integration.embedded.embedded_versions import VersionTests
-from tests.long import long_test
+from tests.support.long import long_test
 
 
 class MoveTests(VersionTests):

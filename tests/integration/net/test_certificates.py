@@ -23,10 +23,10 @@ from sora.config.letsencrypt import LetsEncryptSection
 from sora.core.errors import ObjectStoreUnavailable
 from sora.storage.interfaces.certificates import CertificateRow
 from sora.storage.interfaces.leases import LeaseLost
-from tests.blocking_store import BlockingStore
 from tests.integration.net.acme_server import AcmeServer, problem
-from tests.long import long_test
-from tests.memory_objects import MemoryObjects
+from tests.support.blocking_store import BlockingStore
+from tests.support.long import long_test
+from tests.support.memory_objects import MemoryObjects
 
 NAME = "mail.example.org"
 HOUR = 3_600.0

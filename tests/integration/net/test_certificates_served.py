@@ -12,7 +12,7 @@ from sora.core.listening import TcpAddress
 from sora.jobs import certificates
 from tests.integration.net.acme_server import AcmeServer
 from tests.integration.serving import HOST, TIMEOUT, ServiceTests, in_thread
-from tests.long import long_test
+from tests.support.long import long_test
 
 NAMES = ("mail.example.org", "mail.example.net")
 

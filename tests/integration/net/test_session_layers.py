@@ -8,7 +8,7 @@ import ssl
 import zlib
 
 from tests.integration.serving import ANNA, HOST, PASSWORD, TIMEOUT, RunningServer, ServiceTests, in_thread, message
-from tests.long import long_test
+from tests.support.long import long_test
 from tests.unit.protocols.wire.headers import CLIENT, JA4, SERVER, binary, value
 
 CLEAR = """

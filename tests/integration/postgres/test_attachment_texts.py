@@ -15,9 +15,7 @@ from sora.mail.texts import attachment_reader
 from sora.storage.attachment_texts import find_matching_parts
 from sora.storage.packing import PackingObjectStore
 from sora.storage.seal import KeyRing, SealedObjectStore
-from tests.integration.postgres import test_text_pack_jobs
-from tests.integration.postgres.test_text_pack_keys import FIRST_KEY, SECOND_KEY
-from tests.integration.postgres.test_text_packs import make_numbered_mail
+from tests.integration.postgres.text_pack_case import FIRST_KEY, SECOND_KEY, PackJobCase, make_numbered_mail
 from tests.unit.extraction.samples import attach_files, make_pdf
 
 MAIL = (
@@ -27,7 +25,7 @@ MAIL = (
 )
 
 
-class AttachmentTextTests(test_text_pack_jobs.PackJobCase):
+class AttachmentTextTests(PackJobCase):
     async def extract(self) -> None:
         job = AttachmentExtractor(
             self.store.texts,

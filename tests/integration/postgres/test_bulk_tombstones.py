@@ -11,7 +11,7 @@ from tests.contract.bodies import BodiesContract
 from tests.contract.deleted_mail import DeletedMailContract
 from tests.contract.messages import MessagesContract
 from tests.contract.recovery import RecoveriesContract
-from tests.contract.test_postgres_store import PostgresStoreSetup
+from tests.contract.store_setups import PostgresStoreSetup
 from tests.integration.database import server
 
 MANY = 40

@@ -20,10 +20,10 @@ from sora.storage.postgres.schema.migrate import migrate_database
 from sora.storage.postgres.store import PostgresStore
 from sora.storage.s3.client import S3ObjectStore
 from tests.contract.mail import message, new_message
-from tests.findings import iterate_findings
 from tests.integration.database import PORT, UNPRIVILEGED, Server
 from tests.integration.s3 import s3_server
-from tests.long import long_test
+from tests.support.findings import iterate_findings
+from tests.support.long import long_test
 
 TWO_DAYS = 2 * 86_400
 

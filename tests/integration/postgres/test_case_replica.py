@@ -23,7 +23,7 @@ from sora.storage.postgres.mail import replica
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import message, new_message
 from tests.integration.database import DatabaseTests, server
-from tests.memory_objects import MemoryObjects
+from tests.support.memory_objects import MemoryObjects
 
 DATES = FetchWant.INTERNAL_DATE | FetchWant.SAVE_DATE
 ALL = FetchWant.SIZE | DATES | FetchWant.ENVELOPE | FetchWant.HEADER | FetchWant.BODY_REF

@@ -5,8 +5,8 @@ from twisted.trial import unittest
 from tests.cost.work import limit_work
 from tests.dialogs.script import Account, Dialog
 from tests.dialogs.world import MemoryDialogServer
-from tests.long import long_test
 from tests.property.imap_client import ImapClient
+from tests.support.long import long_test
 
 BUDGET = 2.0
 """Seconds of processor time for storing one message (Promise P6; the message has at most 8 MB)."""

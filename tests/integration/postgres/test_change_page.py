@@ -20,7 +20,7 @@ from sora.storage.postgres.connection.change_page import ChangePage
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import new_message
 from tests.integration.database import DatabaseTests
-from tests.notices import wait_for_notices
+from tests.support.notices import wait_for_notices
 
 ADDRESS = "anna@example.org"
 _ACTOR = Actor(None, "", "", "")

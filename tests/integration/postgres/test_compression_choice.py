@@ -6,7 +6,7 @@ from twisted.trial import unittest
 from sora.storage.postgres.schema import migrate
 from sora.storage.postgres.store import _COMPRESSION_DELTA, PostgresStore
 from tests.integration.database import server
-from tests.long import long_test
+from tests.support.long import long_test
 
 
 class CompressionChoiceTests(unittest.TestCase):

@@ -17,9 +17,9 @@ from sora.storage.postgres.schema import migrate
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import new_body
 from tests.integration.database import server
-from tests.integration.postgres.test_postgres_migrate import RELEASED, RELEASED_FUNCTIONS
-from tests.long import long_test
-from tests.memory_objects import MemoryObjects
+from tests.integration.postgres.first_release import RELEASED, RELEASED_FUNCTIONS
+from tests.support.long import long_test
+from tests.support.memory_objects import MemoryObjects
 
 MAIL = (
     b"From: =?utf-8?Q?M=C3=BCller,_J?= <j@example.org>\r\nSubject: %d\r\nMessage-ID: <%d@x>\r\n"

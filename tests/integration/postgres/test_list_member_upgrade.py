@@ -11,7 +11,7 @@ from sora.storage.interfaces.forwards import ForwardTarget
 from sora.storage.postgres.schema import definitions, migrate
 from sora.storage.postgres.store import PostgresStore
 from tests.integration.database import server
-from tests.long import long_test
+from tests.support.long import long_test
 
 RELEASED = 75
 ROWS = r"""

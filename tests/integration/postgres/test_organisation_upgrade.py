@@ -7,7 +7,7 @@ from twisted.trial import unittest
 
 from sora.storage.postgres.schema import definitions, migrate
 from tests.integration.database import server
-from tests.long import long_test
+from tests.support.long import long_test
 
 RELEASED = 109
 ROWS = """

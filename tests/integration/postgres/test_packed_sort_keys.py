@@ -12,7 +12,7 @@ from sora.storage.postgres.store import PostgresStore
 from tests.contract.descriptions import OLD
 from tests.contract.mail import make_test_description, message, new_body, new_message
 from tests.integration.database import DatabaseTests
-from tests.long import long_test
+from tests.support.long import long_test
 
 COUNT = 2 * UIDS_IN_PAGE + 9
 ADDRESS_KEYS = (SortKey.FROM, SortKey.TO, SortKey.CC, SortKey.DISPLAYFROM, SortKey.DISPLAYTO)

@@ -17,8 +17,8 @@ from sora.storage.postgres.schema.migrate import migrate_database
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import new_message
 from tests.integration.database import Server
-from tests.long import long_test
-from tests.needs import require
+from tests.support.long import long_test
+from tests.support.needs import require
 
 TURKISH = "CREATE DATABASE {} TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'tr-TR'"
 FOLDING = re.compile(r"(?<![.\w])(?:lower|upper)\((?!run\)|s\.lost\)|.*COLLATE \"C\")")

@@ -11,7 +11,7 @@ from sora.storage.interfaces.identities import IDENTITY_TYPE
 from sora.storage.interfaces.model import Actor, MailboxRow, NewMailbox
 from sora.storage.postgres.schema.definitions import load_functions
 from tests.contract.mail import new_message
-from tests.integration.postgres.test_postgres_flags import FlagTests
+from tests.integration.postgres.flag_case import FlagTests
 
 ACTOR = Actor(None, "", "test", "")
 ROW_VERSIONS = "SELECT id, xmin::text FROM mailboxes ORDER BY id"

@@ -22,10 +22,10 @@ from sora.storage.postgres.connection import trust
 from sora.storage.postgres.connection.opening import ConnectionOpener
 from sora.storage.postgres.connection.server_checks import examine_server
 from sora.storage.postgres.connection.settings import DatabaseSettings
-from tests.integration.clients.programs import free_ports
 from tests.integration.database import Server
 from tests.integration.postgres.tls_front import listen
-from tests.needs import require
+from tests.support.needs import require
+from tests.support.programs import free_ports
 
 PASSWORD = 'it\'s a\\ 100% "strange" pass=wörd; ключ $1'
 RULES = """

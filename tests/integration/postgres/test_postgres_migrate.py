@@ -1,6 +1,5 @@
 """Migrations: once, by one node at a time, and never by a program that is too old."""
 
-from pathlib import Path
 from typing import Any
 from unittest import mock
 
@@ -17,13 +16,11 @@ from sora.storage.postgres.schema import definitions, migrate
 from sora.storage.postgres.schema.definitions import SqlFunction
 from sora.storage.postgres.schema.migrate import SchemaDelta
 from tests.integration.database import server
-from tests.long import long_test
+from tests.integration.postgres.first_release import RELEASED, RELEASED_FUNCTIONS
+from tests.support.long import long_test
 
 ALL = [delta.version for delta in migrate.load_deltas()]
 STEPS = [SchemaDelta(1, 1, "CREATE TABLE one (x int)"), SchemaDelta(2, 1, "CREATE TABLE two (x int)")]
-RELEASED = 14
-"""The newest delta of the first release."""
-RELEASED_FUNCTIONS = Path(__file__).with_name("first_release_functions.sql").read_text()
 
 DOUBLED = """
 INSERT INTO mailboxes (id, account_id, name, highest_modseq, keywords)

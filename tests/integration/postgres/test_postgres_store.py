@@ -27,8 +27,8 @@ from sora.storage.postgres.connection.database_client import DatabaseTransaction
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import message, new_body, new_message
 from tests.integration.database import DatabaseTests, server
-from tests.long import long_test
-from tests.metric_values import read_metric
+from tests.support.long import long_test
+from tests.support.metric_values import read_metric
 
 BOXES = (NewMailbox("INBOX"), NewMailbox("Work"))
 

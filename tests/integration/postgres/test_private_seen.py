@@ -15,7 +15,7 @@ from sora.storage.interfaces.model import Actor, FlagChange, NewMailbox, SeenTra
 from tests.contract.mail import new_message
 from tests.integration.database import DatabaseTests
 from tests.integration.serving import HOST, PASSWORD, PASSWORD_HASH, TIMEOUT, RunningServer, ServiceTests, in_thread
-from tests.long import long_test
+from tests.support.long import long_test
 
 BOB = "bob@example.org"
 NAME = '"Other Users/anna/INBOX"'

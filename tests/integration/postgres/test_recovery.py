@@ -8,8 +8,8 @@ from sora.storage.interfaces.model import NewMailbox
 from sora.storage.interfaces.recovery import ALL_EXPUNGED, ExpungedChoice
 from sora.storage.postgres.mail.deleted_mail import PostgresDeletedMail
 from sora.storage.postgres.sql_store import StoragePolicy
-from tests.contract.test_postgres_store import PostgresStoreSetup
-from tests.long import long_test
+from tests.contract.store_setups import PostgresStoreSetup
+from tests.support.long import long_test
 
 ROUNDS = 12
 MESSAGES = 30

@@ -11,7 +11,7 @@ from sora.storage.postgres.store import PostgresStore
 from tests.contract.base import ADDRESS, FIRST, HASH
 from tests.contract.mail import message, new_message
 from tests.integration.database import server
-from tests.long import long_test
+from tests.support.long import long_test
 
 RELEASED = 86
 

@@ -11,7 +11,7 @@ from sora.storage.postgres.connection.pool import ConnectionPool
 from sora.storage.postgres.maintenance.replication import PostgresReplication
 from tests.faults.standby import start_pair
 from tests.integration.serving import in_thread
-from tests.long import long_test
+from tests.support.long import long_test
 
 
 class ReplicationStateTests(unittest.TestCase):

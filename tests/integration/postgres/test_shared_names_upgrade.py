@@ -12,7 +12,7 @@ from sora.mail.mailbox.shared_store import NamespacedStore
 from sora.storage.postgres.schema import definitions, migrate
 from sora.storage.postgres.store import PostgresStore
 from tests.integration.database import server
-from tests.long import long_test
+from tests.support.long import long_test
 
 RELEASED = 95
 ROWS = """

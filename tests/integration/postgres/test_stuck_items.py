@@ -10,10 +10,10 @@ from sora.core.errors import ObjectStoreUnavailable
 from sora.jobs.collect import Collector
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.blobs import UploadedBlob
-from tests.integration.postgres import test_text_pack_jobs
+from tests.integration.postgres.text_pack_case import PackJobCase
 
 
-class StuckItemTests(test_text_pack_jobs.PackJobCase):
+class StuckItemTests(PackJobCase):
     async def run_job(self, job: Any) -> list[str]:
         """Run a job until it is idle, and return the stuck items."""
         job.guard_items(self.store.stuck_items, self.objects)

@@ -10,7 +10,7 @@ from sora.mime.describe import make_description
 from sora.storage.interfaces.model import NewMessage
 from tests.contract.base import FIRST, HASH
 from tests.contract.mail import new_body
-from tests.integration.postgres.test_text_packs import TextPackCase, make_numbered_mail
+from tests.integration.postgres.text_pack_case import TextPackCase, make_numbered_mail
 
 SECRET = keys.TextCriterion(keys.SearchField.BODY, "secret")
 

@@ -1,7 +1,5 @@
 """Tests of text packs beside other work: a second node, the collector, a new parser, and other users."""
 
-from typing import Any
-
 from twisted.internet import reactor
 from twisted.internet.defer import fail, maybeDeferred
 
@@ -10,7 +8,6 @@ from sora.core import limits
 from sora.core.errors import LimitReached, ObjectStoreUnavailable
 from sora.core.flags import DELETED, FlagChangeMode
 from sora.jobs import text_pack_access, text_packing
-from sora.jobs.text_packing import TextPacker
 from sora.mail.reading.body_reader import CachedBodyReader
 from sora.mail.texts import text_reader
 from sora.mail.texts.text_reader import TextReader
@@ -19,44 +16,7 @@ from sora.storage.disk.text_cache import TextCache
 from sora.storage.interfaces.model import FetchWant
 from sora.storage.postgres.mail import message_columns
 from sora.storage.seal import KeyRing, SealedObjectStore
-from tests.integration.postgres import test_text_packs
-from tests.integration.postgres.test_text_packs import make_numbered_mail
-
-
-class PackJobCase(test_text_packs.TextPackCase):
-    """Runs single steps of the job."""
-
-    def make_job(self, *, delay: float = 0.0, converts: bool = False) -> TextPacker:
-        texts, leases = self.store.texts, self.store.leases
-        job = TextPacker(texts, leases, self.objects, self.reader, clock=reactor, delay=delay, converts=converts)
-        job.running = True
-        return job
-
-    async def add_uploaded(self, count: int, first: int = 0) -> None:
-        """Add messages whose texts are due, and cached only on this node."""
-        await self.add(self.inbox, make_numbered_mail(count, first), packed=True)
-        await self.settle(delay=3_600)
-        self.sql("UPDATE waiting_texts SET due_at = now()")
-
-    def run_before_recording(self, work: Any) -> None:
-        """Run a coroutine function once, when the job has written its next object and not recorded it yet."""
-        record = self.store.texts.record_pack
-
-        async def record_later(*arguments: Any, **options: Any) -> None:
-            patch.restore()
-            await work()
-            await record(*arguments, **options)
-
-        patch = self.patch(self.store.texts, "record_pack", record_later)
-
-    async def list_packed_texts(self) -> list[bytes]:
-        """Return the texts in the only object that remains after a collection."""
-        await self.collect()
-        pack = await self.store.texts.find_small_pack(self.account, bodies=9, octets=9_999, has_copies=False)
-        assert pack is not None
-        self.assertEqual(await self.list_packs(), [pack.object.key])
-        table = await self.reader.read_pack(pack.object)
-        return sorted(table.get_value(row, "body_text").strip() for row in table.rows.values())
+from tests.integration.postgres.text_pack_case import PackJobCase, make_numbered_mail
 
 
 class SecondNodeTests(PackJobCase):

@@ -7,13 +7,10 @@ from sora.storage.interfaces.model import FetchWant
 from sora.storage.packing import PackingObjectStore
 from sora.storage.seal import KeyRing, SealedObjectStore
 from sora.storage.summaries import SummaryCodec
-from tests.integration.postgres import test_text_packs
-from tests.integration.postgres.test_text_packs import make_numbered_mail
-
-FIRST_KEY, SECOND_KEY = bytes(32), bytes(range(32))
+from tests.integration.postgres.text_pack_case import FIRST_KEY, SECOND_KEY, TextPackCase, make_numbered_mail
 
 
-class RemovedKeyTests(test_text_packs.TextPackCase):
+class RemovedKeyTests(TextPackCase):
     ring = KeyRing([FIRST_KEY])
 
     def restart_with_keys(self, *keys: bytes) -> None:

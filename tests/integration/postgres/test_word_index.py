@@ -23,8 +23,8 @@ from sora.storage import word_index
 from sora.storage.interfaces.texts import TextGroup
 from sora.storage.postgres.schema import migrate
 from tests.integration.database import server
-from tests.integration.postgres.test_text_packs import MAIL, TextPackCase, make_numbered_mail
-from tests.long import long_test
+from tests.integration.postgres.text_pack_case import MAIL, TextPackCase, make_numbered_mail
+from tests.support.long import long_test
 
 LETTERS = (
     "From: José <j@example.net>\r\nSubject: Report\r\n\r\n> the annual\r\n> report of Müller\r\n".encode(),

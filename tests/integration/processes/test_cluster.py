@@ -19,9 +19,9 @@ from sora.cluster.sockets import MESSAGE_MAX, ClusterSockets
 from sora.core.errors import ConfigurationInvalid
 from sora.observe import metrics
 from sora.observe.meters import read_value
-from tests.integration.clients.programs import free_ports
-from tests.long import long_test
-from tests.needs import require
+from tests.support.long import long_test
+from tests.support.needs import require
+from tests.support.programs import free_ports
 
 KEY, OTHER = bytes(range(32)), bytes(32)
 

@@ -8,14 +8,14 @@ from sora.app import control_requests
 from sora.app.single_process import SingleProcessServer
 from sora.servers.proxy.backend import Backend
 from sora.servers.proxy.backend_connection import BackendUnavailable
-from tests.integration import warm
-from tests.integration.admin.test_api import KEY as API_KEY
-from tests.integration.admin.test_api import TABLE as API
-from tests.integration.clients.programs import free_ports
+from tests.integration.admin.admin_case import KEY as API_KEY
+from tests.integration.admin.admin_case import TABLE as API
+from tests.integration.proxy.conversations import try_sign_in
 from tests.integration.proxy.proxying import ProxyTests
-from tests.integration.proxy.test_proxy_routing import signed_in
 from tests.integration.serving import ANNA, HOST, TIMEOUT, RunningServer, ServiceTests, in_thread
-from tests.long import long_test
+from tests.support import warm
+from tests.support.long import long_test
+from tests.support.programs import free_ports
 
 KEY = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8="
 MEMBERS = [("node-1", "alive", True), ("node-2", "alive", False)]
@@ -61,17 +61,17 @@ class ClusterFactTests(ServiceTests):
     @long_test
     async def test_all_nodes_block_a_client_after_failed_logins_until_an_admin_clears_the_block(self) -> None:
         for number in range(3):
-            client = await in_thread(signed_in, self.at_one.ports["imap"], f"LOGIN {ANNA} wrong{number}".encode())
+            client = await in_thread(try_sign_in, self.at_one.ports["imap"], f"LOGIN {ANNA} wrong{number}".encode())
             client.close()
         await self.until(
             lambda: any(one.blocked for one in self.two.roles.servers.authenticator.throttle.list_entries())
         )  # type: ignore[union-attr]
-        refused = await in_thread(signed_in, self.at_two.ports["imap"])
+        refused = await in_thread(try_sign_in, self.at_two.ports["imap"])
         self.addCleanup(refused.close)
         self.assertTrue(refused.greeting.startswith(b"a NO "), refused.greeting)
         await self.ask(self.two, "throttle clear", name=ANNA)
         await self.until(lambda: not list(self.one.roles.servers.authenticator.throttle.list_entries()))  # type: ignore[union-attr]
-        good = await in_thread(signed_in, self.at_one.ports["imap"])
+        good = await in_thread(try_sign_in, self.at_one.ports["imap"])
         self.addCleanup(good.close)
         self.assertTrue(good.greeting.startswith(b"a OK"), good.greeting)
 
@@ -103,17 +103,17 @@ class ClusterFactTests(ServiceTests):
     async def test_connection_limit_counts_all_nodes_together(self) -> None:
         clients = []
         for at in (self.at_one, self.at_two, self.at_one):
-            clients.append(await in_thread(signed_in, at.ports["narrow"]))
+            clients.append(await in_thread(try_sign_in, at.ports["narrow"]))
             self.addCleanup(clients[-1].close)
         await self.until(
             lambda: self.count_remote_connections(self.one) == 1 and self.count_remote_connections(self.two) == 2
         )
-        refused = await in_thread(signed_in, self.at_two.ports["narrow"])
+        refused = await in_thread(try_sign_in, self.at_two.ports["narrow"])
         self.assertTrue(refused.greeting.startswith(b"a NO [LIMIT]"), refused.greeting)
         refused.close()
         clients[0].close()
         await self.until(lambda: self.count_remote_connections(self.two) == 1)
-        clients.append(await in_thread(signed_in, self.at_two.ports["narrow"]))
+        clients.append(await in_thread(try_sign_in, self.at_two.ports["narrow"]))
         self.assertTrue(clients[-1].greeting.startswith(b"a OK"), clients[-1].greeting)
         clients[-1].close()
         await self.one.nodes.stop()
@@ -126,13 +126,13 @@ class ClusterFactTests(ServiceTests):
 
     @long_test
     async def test_kicking_a_user_closes_connections_on_all_nodes_but_allows_a_new_login(self) -> None:
-        clients = [await in_thread(signed_in, at.ports["imap"]) for at in (self.at_one, self.at_two)]
+        clients = [await in_thread(try_sign_in, at.ports["imap"]) for at in (self.at_one, self.at_two)]
         for client in clients:
             self.addCleanup(client.close)
         self.assertEqual(await self.ask(self.one, "connections kick", protocol="imap", name=ANNA), [1])
         for client in clients:
             self.assertTrue((await in_thread(client.rest)).startswith(b"* BYE "))
-        again = await in_thread(signed_in, self.at_two.ports["imap"])
+        again = await in_thread(try_sign_in, self.at_two.ports["imap"])
         self.addCleanup(again.close)
         await self.ask(self.one, "connections kick", protocol="pop3")
         await self.until(lambda: self.two.nodes.node is not None and len(self.two.nodes.node.ledger) > 1)

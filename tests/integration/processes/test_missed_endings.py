@@ -5,7 +5,7 @@ from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.postgres.feed.database_feed import PostgresFeed
 from sora.storage.postgres.feed.notices import parse_notices
 from tests.integration.serving import ServiceTests, in_thread
-from tests.long import long_test
+from tests.support.long import long_test
 
 
 class MissedEndingTests(ServiceTests):

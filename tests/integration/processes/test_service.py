@@ -32,7 +32,7 @@ from tests.integration.serving import (
     message,
     without_trace,
 )
-from tests.long import long_test
+from tests.support.long import long_test
 
 reactor: Any = installed_reactor
 

@@ -11,7 +11,7 @@ from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.postgres.store import PostgresStore
 from tests.integration import database
 from tests.integration.serving import ANNA, PASSWORD_HASH, RunningServer, ServiceTests, fetched, in_thread, message
-from tests.long import long_test
+from tests.support.long import long_test
 
 
 class DatabaseLossTests(ServiceTests):

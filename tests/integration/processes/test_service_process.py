@@ -7,136 +7,21 @@ import os
 import re
 import signal
 import socket
-import subprocess
-import tempfile
 import time
 from pathlib import Path
 
-from twisted.trial import unittest
-
 from sora.embedded.postgres import find_running_server
-from tests.integration import warm
-from tests.integration.clients.programs import (
-    BIN,
-    CHECKOUT,
-    die_with_parent,
+from tests.integration.processes.process_case import DEMO, LIMIT, START, ProcessTests, stop_sora
+from tests.support import warm
+from tests.support.long import long_test
+from tests.support.prepared import make_state
+from tests.support.programs import (
     environment,
     free_ports,
     run,
     wait_until_listening,
 )
-from tests.integration.prepared import make_state
-from tests.integration.warm import Program, Started
-from tests.long import long_test
-
-START = ("twistd", "--nodaemon", "--pidfile=", "--logger", "sora.observe.log.observer")
-SERVERS = (
-    '[auth]\nbcrypt_cost = 10\n[servers.imap]\naddr = "127.0.0.1:{imap}"\n[servers.lmtp]\naddr = "127.0.0.1:{lmtp}"\n'
-)
-DEMO = "demo@example.org"
-LIMIT = 150.0
-"""Timeout in seconds, generous enough for a busy machine."""
-
-
-class ProcessTests(unittest.SynchronousTestCase):
-    """A directory for a server's state, and a way to run it."""
-
-    def setUp(self) -> None:
-        made = tempfile.TemporaryDirectory(prefix="sora-process-", ignore_cleanup_errors=True)
-        self.addCleanup(made.cleanup)
-        self.directory = Path(made.name)
-        # Under root, PostgreSQL runs as another user and must be able to reach its directory.
-        self.directory.chmod(0o755)
-        self.state = self.directory / "state"
-        self.config = self.directory / "sora.toml"
-        self.output = self.directory / "output"
-        self.log = self.directory / "log"
-        self.imap, self.lmtp = free_ports(2)
-        self.configure("")
-
-    def configure(self, *tables: str) -> None:
-        """Write the configuration: two servers on free ports, and what is given."""
-        text = f'[embedded]\nstate = "{self.state}"\n' + SERVERS.format(imap=self.imap, lmtp=self.lmtp)
-        self.config.write_text(text + "".join(tables))
-
-    def twistd(
-        self,
-        name: str = "sora",
-        *options: str,
-        ports: tuple[int, ...] | None = None,
-        start: tuple[str, ...] = START,
-        is_warm: bool = True,
-        folder: Path = CHECKOUT,
-    ) -> Started:
-        """Start the server and wait until its ports answer. Unless it `is_warm`, it imports everything itself."""
-        words = (name, "--try", "--config", str(self.config), *options)
-        with self.output.open("ab") as output, self.log.open("ab") as log:
-            process: Started
-            if not is_warm:
-                process = subprocess.Popen(
-                    [str(BIN / start[0]), *start[1:], *words],
-                    cwd=folder,
-                    stdin=subprocess.DEVNULL,
-                    stdout=output,
-                    stderr=log,
-                    start_new_session=True,
-                    preexec_fn=die_with_parent,  # noqa: PLW1509  calls nothing that takes a lock
-                )
-            else:
-                process = Program(*start, *words, stdout=output, stderr=log, cwd=folder)
-        self.addCleanup(_end, process)
-        for port in ports if ports is not None else (self.imap, self.lmtp):
-            wait_until_listening(port, process, self.log)
-        return process
-
-    def wait_for_log(self, text: str, log: Path | None = None) -> None:
-        """Wait until the server has logged something."""
-        file = log or self.log
-        deadline = time.monotonic() + LIMIT
-        while not file.exists() or text not in file.read_text():
-            self.assertLess(time.monotonic(), deadline, self.log.read_text())
-            time.sleep(0.05)
-
-    def wait_for_output(self, wanted: str) -> str:
-        """Wait until the standard output contains a text, and return all of it."""
-        deadline = time.monotonic() + LIMIT
-        while wanted not in self.output.read_text():
-            self.assertLess(time.monotonic(), deadline, self.log.read_text())
-            time.sleep(0.02)
-        return self.output.read_text()
-
-    def password(self) -> str:
-        """Return the demonstration account's password."""
-        return (self.state / "demo-password").read_text().strip()
-
-    def inbox(self) -> list[tuple[bytes, bytes]]:
-        """Return UIDs with flags, and bytes, of the demonstration account's messages."""
-        with imaplib.IMAP4("127.0.0.1", self.imap, timeout=LIMIT) as client:
-            client.login(DEMO, self.password())
-            client.select("INBOX", readonly=True)
-            return [part for part in client.uid("FETCH", "1:*", "(FLAGS BODY.PEEK[])")[1] if isinstance(part, tuple)]
-
-    def inbox_soon(self) -> list[tuple[bytes, bytes]]:
-        """Return the same as `inbox`, which the server may refuse for a few seconds."""
-        deadline = time.monotonic() + LIMIT
-        while True:
-            try:
-                return self.inbox()
-            except imaplib.IMAP4.error as error:
-                self.assertIn("UNAVAILABLE", str(error))
-                self.assertLess(time.monotonic(), deadline, self.log.read_text())
-                time.sleep(0.1)
-
-
-def _end(process: Started) -> int:
-    """Stop a server as a supervisor does."""
-    if process.poll() is None:
-        process.send_signal(signal.SIGTERM)
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            process.wait(LIMIT)
-    if process.poll() is None:
-        process.kill()
-    return process.wait()
+from tests.support.warm import Program
 
 
 class EmbeddedDefaultsTests(ProcessTests):
@@ -164,13 +49,13 @@ class EmbeddedDefaultsTests(ProcessTests):
         self.assertIn(second[second.index(b"It works") :].decode().strip(), run("/bin/sh", "-c", read).stdout)
         # Restart on the same state: password and mail must be unchanged.
         before = self.inbox()
-        self.assertIn(_end(process), (0, -signal.SIGTERM))
+        self.assertIn(stop_sora(process), (0, -signal.SIGTERM))
         self.assertIsNone(find_running_server(self.state))
         made = password.read_text()
         process = self.twistd()
         self.assertEqual(password.read_text(), made)
         self.assertEqual(self.inbox(), before)
-        self.assertIn(_end(process), (0, -signal.SIGTERM))
+        self.assertIn(stop_sora(process), (0, -signal.SIGTERM))
         self.assertNotIn("Traceback", self.log.read_text())
 
     @long_test
@@ -188,7 +73,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         # The killed server's children may still accept connections.
         self.wait_for_log(f"listening on 127.0.0.1:{self.lmtp}")
         self.assertEqual(self.inbox(), before)
-        self.assertIn(_end(process), (0, -signal.SIGTERM))
+        self.assertIn(stop_sora(process), (0, -signal.SIGTERM))
         self.assertIsNone(find_running_server(self.state))
         self.assertNotIn("Traceback", former + self.log.read_text())
 
@@ -222,7 +107,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         self.assertIn("AUTHENTICATIONFAILED", login("second"))
         self.assertIsNone(process.poll())
         # And without a server: the command starts PostgreSQL for itself, and ends it.
-        _end(process)
+        stop_sora(process)
         self.assertIn(DEMO, run_admin("accounts", "list"))
         self.assertIsNone(find_running_server(self.state))
 
@@ -249,7 +134,7 @@ class EmbeddedDefaultsTests(ProcessTests):
             while not reached():
                 self.assertLess(time.monotonic(), deadline, self.log.read_text())
                 time.sleep(0.01)
-            self.assertIn(_end(process), (0, -signal.SIGTERM))
+            self.assertIn(stop_sora(process), (0, -signal.SIGTERM))
             self.assertIsNone(find_running_server(self.state))
             self.assertEqual(_find_processes(self.state), [])
 
@@ -260,7 +145,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         start = START[: START.index("--logger")]
         process = self.twistd(start=start, is_warm=False)
         self.wait_for_log("listening on")
-        _end(process)
+        stop_sora(process)
         lines = [json.loads(line) for line in self.log.read_text().splitlines()]
         self.assertIn(
             (f"listening on 127.0.0.1:{self.imap}", "info"), {(one["message"], one["level"]) for one in lines}
@@ -271,7 +156,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         self.wait_for_log(f"listening on 127.0.0.1:{self.imap}", self.directory / "twistd.log")
         # The children's log lines are forwarded.
         self.wait_for_log('"slot": "0"', self.directory / "twistd.log")
-        _end(process)
+        stop_sora(process)
         self.assertEqual(self.log.read_text(), "")
 
     @long_test
@@ -279,7 +164,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         make_state(self.state)
         process = self.twistd("sora-lmtp", ports=(self.lmtp,))
         self.assertRaises(OSError, socket.create_connection, ("127.0.0.1", self.imap), 2)
-        _end(process)
+        stop_sora(process)
         self.twistd("sora-imap", ports=(self.imap,))
         self.assertRaises(OSError, socket.create_connection, ("127.0.0.1", self.lmtp), 2)
 
@@ -311,13 +196,13 @@ class ProductionModeTests(ProcessTests):
         with self.output.open("wb") as output, self.log.open("ab") as log:
             ports = ("--ports", f"imap={other} lmtp={free}")
             process = Program(*START, "sora", "--config", str(self.config), *ports, stdout=output, stderr=log)
-        self.addCleanup(_end, process)
+        self.addCleanup(stop_sora, process)
         wait_until_listening(other, process, self.log)
         wait_until_listening(free, process, self.log)
         self.wait_for_log("listening on")
         done = warm.run("sora-admin", "accounts", "list", "--config", str(self.config))
         self.assertNotIn("example.org", done.stdout)
-        _end(process)
+        stop_sora(process)
         self.assertEqual(self.output.read_bytes(), b"")
         self.assertFalse((self.state / "demo-password").exists())
 

@@ -4,12 +4,12 @@ import os
 import signal
 from pathlib import Path
 
-from tests.integration import warm
-from tests.integration.clients.programs import environment, wait_until_listening
-from tests.integration.prepared import make_state
-from tests.integration.processes.test_service_process import DEMO, SERVERS, START, ProcessTests
-from tests.integration.warm import Program
-from tests.long import long_test
+from tests.integration.processes.process_case import DEMO, SERVERS, START, ProcessTests
+from tests.support import warm
+from tests.support.long import long_test
+from tests.support.prepared import make_state
+from tests.support.programs import environment, wait_until_listening
+from tests.support.warm import Program
 
 
 class StateDirectoryTests(ProcessTests):

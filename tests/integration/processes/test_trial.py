@@ -9,12 +9,12 @@ import time
 import urllib.request
 from typing import Any
 
-from tests.integration.clients.programs import CHECKOUT, die_with_parent, free_ports, run
-from tests.integration.prepared import make_state
-from tests.integration.processes.test_service_process import DEMO, LIMIT, START, ProcessTests, _end
-from tests.integration.warm import Program
-from tests.long import long_test
-from tests.system.clients import BlockingJmapClient
+from tests.integration.processes.process_case import DEMO, LIMIT, START, ProcessTests, stop_sora
+from tests.support.blocking_clients import BlockingJmapClient
+from tests.support.long import long_test
+from tests.support.prepared import make_state
+from tests.support.programs import CHECKOUT, die_with_parent, free_ports, run
+from tests.support.warm import Program
 
 DEFAULT_SERVERS = ("imap", "lmtp", "imaps", "managesieve", "http")
 TWISTD_WITH_OTHER_DEFAULTS = """
@@ -35,7 +35,9 @@ class TrialTests(ProcessTests):
         ports = dict(zip((*DEFAULT_SERVERS, "admin", "pop3"), free_ports(7), strict=True))
         words = ("--state", str(self.state), "--ports", " ".join(f"{name}={port}" for name, port in ports.items()))
         with self.output.open("ab") as output, self.log.open("ab") as log:
-            self.addCleanup(_end, Program(*START, "sora", "--try", *words, stdout=output, stderr=log, cwd=CHECKOUT))
+            self.addCleanup(
+                stop_sora, Program(*START, "sora", "--try", *words, stdout=output, stderr=log, cwd=CHECKOUT)
+            )
         self.wait_for_output("ls '")
         return ports
 
@@ -116,7 +118,7 @@ class Pop3PortTests(ProcessTests):
                 stderr=log,
                 preexec_fn=die_with_parent,  # noqa: PLW1509  calls nothing that takes a lock
             )
-        self.addCleanup(_end, process)
+        self.addCleanup(stop_sora, process)
         return process
 
     def read_greeting(self, port: int) -> bytes:

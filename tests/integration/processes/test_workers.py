@@ -23,11 +23,8 @@ from sora.app.control.client import send_control_request
 from sora.core.process_requests import CONNECTIONS_COUNT
 from sora.embedded.postgres import find_running_server
 from sora.observe import metrics
-from tests.integration.clients.programs import free_ports
 from tests.integration.database import server
-from tests.integration.package_resources import share_in_package
-from tests.integration.prepared import make_state
-from tests.integration.processes.test_service_process import DEMO, LIMIT, ProcessTests
+from tests.integration.processes.process_case import DEMO, LIMIT, ProcessTests
 from tests.integration.processes.worker_processes import (
     HOST,
     Senders,
@@ -40,8 +37,11 @@ from tests.integration.processes.worker_processes import (
     sockets_of,
     templates,
 )
-from tests.integration.warm import Started
-from tests.long import long_test
+from tests.support.long import long_test
+from tests.support.package_resources import share_in_package
+from tests.support.prepared import make_state
+from tests.support.programs import free_ports
+from tests.support.warm import Started
 
 
 class WorkerTests(ProcessTests):

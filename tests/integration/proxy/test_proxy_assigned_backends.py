@@ -3,7 +3,7 @@
 from sora.app.single_process import SingleProcessServer
 from tests.integration.proxy.proxying import Client, ProxyTests, ScriptedServer
 from tests.integration.serving import ANNA, HOST, PASSWORD, in_thread
-from tests.long import long_test
+from tests.support.long import long_test
 
 LMTP = {b"LHLO": b"250 behind\r\n", b"MAIL": b"250 OK\r\n", b"DATA": b"354 go\r\n", b".": b"250 kept\r\n"}
 

@@ -26,10 +26,10 @@ from sora.servers.proxy import backend
 from sora.servers.proxy.backend import BackendState
 from tests.faults.faulty_proxy import FaultyProxy
 from tests.faults.faulty_s3 import FaultyS3Server, make_s3_settings
-from tests.integration import warm
-from tests.integration.clients.programs import CHECKOUT, environment, free_ports
 from tests.integration.serving import HOST, PASSWORD, PASSWORD_HASH, TIMEOUT, ServiceTests, message
-from tests.long import long_test
+from tests.support import warm
+from tests.support.long import long_test
+from tests.support.programs import CHECKOUT, environment, free_ports
 from tests.unit.net.authorities import ROOT, Authority
 
 USERS: Final = [f"user{number}@example.org" for number in range(4)]

@@ -14,11 +14,11 @@ from twisted.internet.threads import deferToThread
 from sora.app.control.client import shorten_socket_path
 from sora.app.single_process import SingleProcessServer
 from sora.config.load import load_configuration
-from tests.integration import warm
-from tests.integration.clients.programs import environment, free_ports
 from tests.integration.proxy.proxying import Client, ProxyTests
 from tests.integration.serving import ANNA, HOST, PASSWORD, TIMEOUT
-from tests.long import long_test
+from tests.support import warm
+from tests.support.long import long_test
+from tests.support.programs import environment, free_ports
 
 GREETING = b"* OK [CAPABILITY IMAP4rev1] hello\r\n"
 

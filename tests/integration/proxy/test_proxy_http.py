@@ -10,9 +10,9 @@ from wsproto.connection import CLIENT, Connection
 from wsproto.events import TextMessage
 
 from tests.integration.proxy.proxying import Client, ProxyTests
-from tests.integration.servers.test_user_api import Browser
+from tests.integration.servers.user_api_clients import Browser
 from tests.integration.serving import ANNA, HOST, PASSWORD, TIMEOUT, in_thread, message
-from tests.long import long_test
+from tests.support.long import long_test
 
 TABLE = f'[servers.http_user_api]\naddr = "{HOST}:0"'
 

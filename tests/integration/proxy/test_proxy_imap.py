@@ -7,22 +7,11 @@ from base64 import b64encode
 from typing import Any
 
 from sora.core import limits
+from tests.integration.proxy.conversations import GREETING, LOGIN, WELCOME, signed_in
 from tests.integration.proxy.proxying import Client, ProxyTests, ScriptedServer, hang_up
 from tests.integration.serving import ANNA, HOST, PASSWORD, in_thread, message
-from tests.long import long_test
+from tests.support.long import long_test
 from tests.unit.net.authorities import LEAF, MIDDLE, ROOT
-
-LOGIN = f'LOGIN {ANNA} "{PASSWORD}"'.encode()
-WELCOME = {b"LOGIN": b"TAG OK [CAPABILITY IMAP4rev1 IDLE] signed in\r\n", b"ID": b"* ID NIL\r\nTAG OK done\r\n"}
-GREETING = b"* OK [CAPABILITY IMAP4rev1 SASL-IR ID AUTH=PLAIN] ready\r\n"
-
-
-def signed_in(port: int, **options: Any) -> Client:
-    """Return a client that has signed in."""
-    client = Client(port, **options)
-    answer = client.ask(b"a " + LOGIN)
-    assert answer.startswith(b"a OK"), answer
-    return client
 
 
 class ImapProxyTests(ProxyTests):

@@ -2,11 +2,11 @@
 
 from base64 import b64encode
 
+from tests.integration.proxy.conversations import POP3
 from tests.integration.proxy.proxying import Client, ProxyTests, ScriptedServer, hang_up
 from tests.integration.serving import ANNA, PASSWORD, RunningServer, in_thread, message
-from tests.long import long_test
+from tests.support.long import long_test
 
-POP3 = '[servers.pop3]\naddr = "127.0.0.1:0"'
 SIEVE = '[servers.managesieve]\naddr = "127.0.0.1:0"'
 PLAIN = b64encode(f"\0{ANNA}\0{PASSWORD}".encode())
 

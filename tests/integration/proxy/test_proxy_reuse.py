@@ -4,9 +4,8 @@ from functools import partial
 
 from sora.app.single_process import SingleProcessServer
 from sora.servers.proxy.pool import BackendPool
+from tests.integration.proxy.conversations import GREETING, POP3, WELCOME, signed_in
 from tests.integration.proxy.proxying import Client, ProxyTests, ScriptedServer
-from tests.integration.proxy.test_proxy_imap import GREETING, WELCOME, signed_in
-from tests.integration.proxy.test_proxy_pop3_sieve_lmtp import POP3
 from tests.integration.serving import ANNA, PASSWORD, in_thread, message
 
 

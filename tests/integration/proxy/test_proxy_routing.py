@@ -14,19 +14,12 @@ from twisted.web.server import NOT_DONE_YET, Site
 from sora.app import control_requests
 from sora.app.single_process import SingleProcessServer
 from sora.storage.interfaces.masters import NewMaster
+from tests.integration.proxy.conversations import try_sign_in
 from tests.integration.proxy.proxying import Client, ProxyTests
 from tests.integration.serving import ANNA, HOST, PASSWORD, PASSWORD_HASH, in_thread
-from tests.long import long_test
+from tests.support.long import long_test
 
 SCRAM = '[auth]\nscram = "offer"'
-LOGIN = f'LOGIN {ANNA} "{PASSWORD}"'.encode()
-
-
-def signed_in(port: int, said: bytes = LOGIN) -> Client:
-    """Return a client that has tried to sign in; `greeting` is the answer."""
-    client = Client(port)
-    client.greeting = client.ask(b"a " + said)
-    return client
 
 
 class MasterTests(ProxyTests):
@@ -45,7 +38,7 @@ class MasterTests(ProxyTests):
     async def test_new_password_closes_a_proxied_connection_that_is_never_idle(self) -> None:
         answers = {b"AUTHENTICATE": b"TAG OK in\r\n", b"LOGIN": b"TAG OK in\r\n", b"NOOP": b"* 1 FETCH (BODY[] {9}\r\n"}
         backend, _ = self.start_scripted_server(b"* OK [CAPABILITY IMAP4rev1 SASL-IR AUTH=PLAIN] ready\r\n", answers)
-        client = await in_thread(signed_in, await self.proxy_with_database(backend))
+        client = await in_thread(try_sign_in, await self.proxy_with_database(backend))
         self.addCleanup(client.close)
         self.assertIn(b"FETCH", await in_thread(client.ask, b"b NOOP"))
         await self.store.accounts.set_password(self.account, PASSWORD_HASH)
@@ -55,14 +48,14 @@ class MasterTests(ProxyTests):
         await self.store.masters.add(NewMaster(name="front", hash=PASSWORD_HASH))
         backend = await self.backend()
         port = await self.proxy_with_database(backend.ports["imap"])
-        good = await in_thread(signed_in, port)
+        good = await in_thread(try_sign_in, port)
         self.addCleanup(good.close)
         self.assertTrue(good.greeting.startswith(b"a OK"), good.greeting)
         served = [
             one.user for one in backend.sora.roles.servers.find_factories("imap") for one in one.connections if one.user
         ]  # type: ignore[union-attr]
         self.assertEqual([(one.address, one.master) for one in served], [(ANNA, "front")])
-        wrong = await in_thread(signed_in, port, b"LOGIN anna@example.org wrong")
+        wrong = await in_thread(try_sign_in, port, b"LOGIN anna@example.org wrong")
         self.addCleanup(wrong.close)
         self.assertTrue(wrong.greeting.startswith(b"a NO [AUTHENTICATIONFAILED]"), wrong.greeting)
 
@@ -71,13 +64,13 @@ class MasterTests(ProxyTests):
         await self.store.masters.add(NewMaster(name="front", hash=PASSWORD_HASH))
         self.sql("UPDATE secrets SET protocols = '{pop3}'")
         backend = await self.backend()
-        client = await in_thread(signed_in, await self.proxy_with_database(backend.ports["imap"]))
+        client = await in_thread(try_sign_in, await self.proxy_with_database(backend.ports["imap"]))
         self.addCleanup(client.close)
         self.assertTrue(client.greeting.startswith(b"a NO [AUTHENTICATIONFAILED]"), client.greeting)
 
     async def test_proxy_answers_unavailable_if_it_cannot_log_in_to_the_backend_as_master_user(self) -> None:
         backend = await self.backend()
-        client = await in_thread(signed_in, await self.proxy_with_database(backend.ports["imap"]))
+        client = await in_thread(try_sign_in, await self.proxy_with_database(backend.ports["imap"]))
         self.addCleanup(client.close)
         self.assertTrue(client.greeting.startswith(b"a NO [UNAVAILABLE]"), client.greeting)
 
@@ -92,7 +85,7 @@ class MaintenanceTests(ProxyTests):
 
     async def served_by(self, sora: SingleProcessServer, port: int) -> str:
         """Return the backend that a new login gets."""
-        again = await in_thread(signed_in, port)
+        again = await in_thread(try_sign_in, port)
         self.assertTrue(again.greeting.startswith(b"a OK"), again.greeting)
         (there,) = [row["backend"] for row in self.send_request(sora, "backends list") if row["connections"]]
         again.close()
@@ -104,7 +97,7 @@ class MaintenanceTests(ProxyTests):
         one, two = await self.backend(name="one"), await self.backend(name="two")
         ports = one.ports["imap"], two.ports["imap"]
         sora, port = await self.proxy("imap_proxy", *ports)
-        client = await in_thread(signed_in, port)
+        client = await in_thread(try_sign_in, port)
         (home,) = [row["backend"] for row in self.send_request(sora, "backends list") if row["connections"]]
         self.assertEqual(self.send_request(sora, "backends maintenance", backend=home), 1)
         self.assertTrue((await in_thread(client.rest)).startswith(b"* BYE "))
@@ -142,7 +135,7 @@ class MaintenanceTests(ProxyTests):
         changed = attrs.evolve(server, remote_addrs=(f"{HOST}:{backend.ports['imap']}",))
         assert sora.roles.servers is not None
         sora.roles.servers.apply_configuration(attrs.evolve(sora.configuration, servers={"imap_proxy": changed}))
-        client = await in_thread(signed_in, port)
+        client = await in_thread(try_sign_in, port)
         self.addCleanup(client.close)
         self.assertTrue(client.greeting.startswith(b"a OK"), client.greeting)
         self.assertEqual(len(self.send_request(sora, "backends list")), 1)
@@ -194,7 +187,7 @@ class LookupTests(ProxyTests):
         _, port = await self.proxy("imap_proxy", elsewhere, settings=self.settings_of_lookup)
         self.homes.answer = 200, json.dumps({"server": f"{HOST}:{backend.ports['imap']}"}).encode()
         for _ in range(2):
-            client = await in_thread(signed_in, port, f'LOGIN Anna+x@Example.org "{PASSWORD}"'.encode())
+            client = await in_thread(try_sign_in, port, f'LOGIN Anna+x@Example.org "{PASSWORD}"'.encode())
             self.assertTrue(client.greeting.startswith(b"a OK"), client.greeting)
             client.close()
         # One request, with the normalized, URL-encoded address and the token.
@@ -202,7 +195,7 @@ class LookupTests(ProxyTests):
         _, port = await self.proxy("imap_proxy", backend.ports["imap"], settings=self.settings_of_lookup)
         for answer in ((404, b"nobody"), (200, b'{"server": null}')):
             self.homes.answer = answer
-            client = await in_thread(signed_in, port)
+            client = await in_thread(try_sign_in, port)
             self.assertTrue(client.greeting.startswith(b"a OK"), client.greeting)
             client.close()
         self.assertFalse([line for line in heard if b"LOGIN" in line])
@@ -230,7 +223,7 @@ remote_use_proxy_protocol = true
             (b'{"pool": "old"}', b"a OK"),
         ):
             self.homes.answer = 200, answer
-            client = await in_thread(signed_in, port)
+            client = await in_thread(try_sign_in, port)
             self.assertTrue(client.greeting.startswith(outcome), (answer, client.greeting))
             client.close()
         self.assertEqual(len([line for line in heard if b"LOGIN" in line]), 1)
@@ -250,11 +243,11 @@ remote_use_proxy_protocol = true
             (200, b'{"server": ["127.0.0.1"]}'),
         ):
             self.homes.answer = answer
-            client = await in_thread(signed_in, port)
+            client = await in_thread(try_sign_in, port)
             self.assertTrue(client.greeting.startswith(b"a NO [UNAVAILABLE]"), (answer, client.greeting))
             client.close()
         self.homes.answer = 403, b""
-        client = await in_thread(signed_in, port)
+        client = await in_thread(try_sign_in, port)
         self.assertTrue(client.greeting.startswith(b"a NO [AUTHENTICATIONFAILED]"), client.greeting)
         client.close()
         self.assertEqual(heard, [])
@@ -291,7 +284,7 @@ class ScramTests(ProxyTests):
         )
         _, port = await self.proxy("imap_proxy", backend.ports["imap"])
         # The SCRAM verifier is stored at the first login with a plain password.
-        (await in_thread(signed_in, backend.ports["imap"])).close()
+        (await in_thread(try_sign_in, backend.ports["imap"])).close()
         await self.until(lambda: self.sql("SELECT count(scram) FROM secrets") == [(1,)])
         self.assertTrue((await in_thread(self.prove, port, PASSWORD)).startswith(b"a OK"))
         self.assertTrue((await in_thread(self.prove, port, "wrong")).startswith(b"a NO [AUTHENTICATIONFAILED]"))

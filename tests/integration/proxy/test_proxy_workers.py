@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from sora.app.control.client import find_server_problem, send_control_request
 from sora.core.process_requests import BACKENDS_LIST
-from tests.integration.processes.test_service_process import LIMIT, ProcessTests
+from tests.integration.processes.process_case import LIMIT, ProcessTests
 from tests.integration.processes.worker_processes import HOST, children
 
 

@@ -49,9 +49,9 @@ from sora.storage.interfaces.submissions import NewSubmission
 from sora.storage.postgres.sql_store import StoragePolicy
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import message, new_message
-from tests.integration import warm
 from tests.integration.database import TEMPLATE, server
 from tests.integration.serving import in_thread
+from tests.support import warm
 
 T = TypeVar("T")
 ANN, BOB = "ann@example.org", "bob@example.org"

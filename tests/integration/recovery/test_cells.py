@@ -19,9 +19,9 @@ from sora.storage.postgres.moves.copier import RowCopier
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.base import ADDRESS, FIRST, HASH
 from tests.contract.mail import message, new_message
-from tests.integration.cells.test_settled_moves import RestoredCellCase
+from tests.integration.cells.move_case import RestoredCellCase
 from tests.integration.recovery.installation import BOB, RESTART_POSTGRESQL, ScratchDatabase, run_in_host
-from tests.long import long_test
+from tests.support.long import long_test
 
 EVE = "eve@two.example"
 FORGET_DELETIONS = "DELETE FROM tombstones; DELETE FROM burials; DELETE FROM bodies"

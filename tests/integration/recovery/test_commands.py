@@ -18,9 +18,9 @@ from sora.recovery.restore.state_choice import LATEST
 from sora.recovery.state_gate import OwnDatabaseGate
 from sora.recovery.states import Activity, DatabaseState
 from sora.storage.postgres.maintenance.journal import UnmergedState
-from tests.integration import warm
 from tests.integration.recovery.installation import ANN, RESTART_POSTGRESQL, InstallationCase
-from tests.long import long_test
+from tests.support import warm
+from tests.support.long import long_test
 
 DISCARD = ("check", "--repair", "--discard-orphans")
 SUSPEND = ("accounts", "update", "--email", ANN, "--status", "suspended")

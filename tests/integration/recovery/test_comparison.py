@@ -21,9 +21,9 @@ from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.objects import ArchivedObject
 from sora.storage.interfaces.outbox import NewOutgoing, OutgoingReason
 from tests.integration.database import server
+from tests.integration.recovery.following_case import FollowingCase
 from tests.integration.recovery.installation import ANN, BOB, RESTART_POSTGRESQL
-from tests.integration.recovery.test_following import FollowingCase
-from tests.long import long_test
+from tests.support.long import long_test
 
 WRITER = DatabaseState.WRITER
 WAITING = DatabaseState.WAITING

@@ -33,7 +33,7 @@ from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.postgres.schema.journal_tables import RECORDED
 from tests.integration.database import server
 from tests.integration.recovery.installation import ANN, BOB, RESTART_POSTGRESQL, InstallationCase
-from tests.long import long_test
+from tests.support.long import long_test
 
 
 class FenceCase(InstallationCase):

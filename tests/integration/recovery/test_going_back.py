@@ -21,7 +21,7 @@ from sora.storage.interfaces.outbox import NewOutgoing, OutgoingReason
 from sora.storage.postgres.schema.migrate import SchemaDelta, find_newest_version
 from tests.integration.database import server
 from tests.integration.recovery.installation import ANN, BOB, InstallationCase, run_in_host
-from tests.long import long_test
+from tests.support.long import long_test
 
 TEAM = "team@example.org"
 QUEUE = "SELECT split_part(recipient, '@', 1), failed_at IS NULL FROM outbox ORDER BY 1"

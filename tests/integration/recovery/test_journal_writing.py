@@ -28,9 +28,9 @@ from sora.storage.postgres.maintenance.journal import UnmergedState
 from sora.storage.postgres.schema import journal_tables
 from tests.contract.mail import new_message
 from tests.integration.database import server
+from tests.integration.recovery.full_account import fill_account
 from tests.integration.recovery.installation import BOB, NOBODY, InstallationCase, run_in_host
-from tests.integration.recovery.test_account_parts import fill_account
-from tests.long import long_test
+from tests.support.long import long_test
 
 LOG_DELIVERIES = """
 INSERT INTO deliveries

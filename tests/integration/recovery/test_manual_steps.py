@@ -13,7 +13,7 @@ from sora.storage.postgres.schema.migrate import migrate_database
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import message, new_message
 from tests.integration.database import PORT, DatabaseTests, binaries, server
-from tests.long import long_test
+from tests.support.long import long_test
 
 PAGE = Path(__file__).resolve().parents[3] / "docs" / "reference" / "other-backup-tools.md"
 

@@ -15,7 +15,7 @@ from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
 from sora.storage.interfaces.model import NewMailbox
 from tests.contract.mail import new_message
 from tests.integration.recovery.installation import ANN, BOB, HASH, NOBODY, InstallationCase
-from tests.long import long_test
+from tests.support.long import long_test
 
 ABE, GONE, ZOE, NEWCOMER, NEWER = (f"{name}@example.org" for name in ("abe", "gone", "zoe", "newcomer", "newer"))
 SALES, HELP, UNUSED, LATER, OLD = (f"{name}@example.org" for name in ("sales", "help", "unused", "later", "old"))

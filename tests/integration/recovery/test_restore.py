@@ -22,7 +22,7 @@ from sora.storage.interfaces.model import FlagChange, NewMailbox
 from sora.storage.postgres.maintenance.journal import PostgresJournal
 from tests.integration.database import server
 from tests.integration.recovery.installation import ANN, BOB, HASH, NOBODY, InstallationCase, run_in_host
-from tests.long import long_test
+from tests.support.long import long_test
 
 
 class LostDatabaseTests(InstallationCase):

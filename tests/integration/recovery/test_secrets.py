@@ -6,7 +6,7 @@ from sora.recovery.journal import content, names
 from sora.storage.interfaces.second_factors import FactorKind, NewFactor
 from sora.storage.seal import SealingKeyMissing
 from tests.integration.recovery.installation import ANN, BACKUP_KEY, BOB, HASH, SEALING_KEY, InstallationCase
-from tests.long import long_test
+from tests.support.long import long_test
 
 CARL = "carl@example.org"
 SECRET = "very secret"

@@ -5,9 +5,9 @@ from twisted.internet import reactor
 from sora.recovery.storage_check import StorageCheck
 from sora.storage.packing import PackingObjectStore
 from tests.contract.mail import message
-from tests.findings import iterate_findings
+from tests.integration.recovery.backup_case import BackupCase
 from tests.integration.recovery.installation import NOBODY
-from tests.integration.recovery.test_backup import BackupCase
+from tests.support.findings import iterate_findings
 
 
 class SharedObjectTests(BackupCase):

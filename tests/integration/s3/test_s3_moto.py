@@ -7,7 +7,7 @@ from twisted.trial import unittest
 
 from sora.storage.s3.client import S3ObjectStore
 from tests.integration.s3 import s3_server
-from tests.long import long_test
+from tests.support.long import long_test
 
 
 class MotoTests(unittest.TestCase):

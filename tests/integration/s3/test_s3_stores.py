@@ -20,9 +20,9 @@ from sora.storage.s3.requests import EMPTY_PAYLOAD
 from sora.storage.s3.signing import S3Signer
 from tests.integration.s3.fake_s3 import ACCESS, DOCUMENTED_RIGHTS, REGION, SECRET, Fault, Refusal, script
 from tests.integration.s3.quirky_s3 import FakeResolver, Quirk, QuirkyServer
-from tests.integration.s3.test_s3_faults import S3Case
-from tests.long import long_test
-from tests.old_labels import LABEL, NAME
+from tests.integration.s3.s3_case import S3Case
+from tests.support.long import long_test
+from tests.support.old_labels import LABEL, NAME
 
 DATA = b"From: a\r\n\r\nmail\r\n" * 10
 

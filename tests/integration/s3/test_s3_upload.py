@@ -8,8 +8,8 @@ from sora import aio
 from sora.config.storage import UploaderSection
 from sora.jobs.upload import Uploader
 from tests.integration.s3.fake_s3 import Chaos, Fault
-from tests.integration.s3.test_s3_faults import S3Case
-from tests.unit.jobs.test_upload import FakeBodies
+from tests.integration.s3.s3_case import S3Case
+from tests.unit.jobs.fake_bodies import FakeBodies
 
 FAULTS = (
     Fault.UNAVAILABLE,

@@ -12,7 +12,7 @@ from pathlib import Path
 from sora.core.listening import TcpAddress
 from sora.servers.http.autoconfig import OUTLOOK_PATH
 from tests.integration.serving import HOST, ServiceTests, in_thread
-from tests.needs import require
+from tests.support.needs import require
 from tests.unit.net.authorities import LEAF, MIDDLE, ROOT
 
 TABLES = """

@@ -10,7 +10,7 @@ from sora.aio import gather
 from sora.core import limits
 from sora.net.buffered_connection import BufferedConnection
 from tests.integration.serving import ANNA, HOST, PASSWORD, TIMEOUT, RunningServer, ServiceTests, in_thread, message
-from tests.long import long_test
+from tests.support.long import long_test
 
 STORM = 60
 LARGE = 900_000

@@ -4,9 +4,9 @@ from twisted.internet import reactor
 
 from tests.dialogs.world import TcpDialogServer
 from tests.integration.database import DatabaseTests
-from tests.long import long_test
 from tests.property import bytes_kept
 from tests.property.odd_mail import corpus
+from tests.support.long import long_test
 
 COUNT = 24
 

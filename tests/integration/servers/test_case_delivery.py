@@ -16,7 +16,7 @@ from sora.storage.interfaces.model import FetchWant, InsertedMessage, NewMailbox
 from sora.storage.postgres.store import PostgresStore
 from tests.dialogs.world import InlineHashing
 from tests.integration.database import DatabaseTests
-from tests.memory_objects import MemoryObjects
+from tests.support.memory_objects import MemoryObjects
 
 NAMES = ("alice@example.org", "bob@example.org", "carol@example.net")
 MAIL = b"From: Ann <ann@example.com>\r\nMessage-ID: <1@example.com>\r\nSubject: Lunch\r\n\r\nShall we?\r\n"

@@ -11,7 +11,7 @@ from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from tests.cost.work import IS_BENCHMARK
 from tests.integration.serving import HOST, PASSWORD, PASSWORD_HASH, RunningServer, ServiceTests
 from tests.integration.turns import TurnMeter
-from tests.long import long_test
+from tests.support.long import long_test
 
 MESSAGES = int(os.environ.get("SORA_LARGE_MESSAGES", "50000"))
 TURN_MAX = 0.05 if IS_BENCHMARK else 20_000

@@ -10,7 +10,7 @@ from twisted.trial.unittest import TestCase
 
 from sora.auth.oauth_client import IssuerDocuments
 from sora.core.errors import IssuerUnavailable
-from tests.integration.s3.test_s3_tls import certificate
+from tests.integration.s3.certificates import certificate
 from tests.integration.servers.issuer_server import IssuerServer
 from tests.unit.auth.issuer import CLIENT
 

@@ -5,9 +5,9 @@ import urllib.request
 from base64 import b64encode
 from typing import Any
 
-from tests.faults.test_case_relay import SmtpSink
 from tests.integration.serving import ANNA, HOST, PASSWORD, TIMEOUT, ServiceTests, in_thread
-from tests.long import long_test
+from tests.support.long import long_test
+from tests.support.smtp_sink import SmtpSink
 
 TABLES = """
 [servers.http_user_api]

@@ -24,9 +24,9 @@ from sora.net.timer_wheel import TimerWheel
 from sora.net.tls import ServerCertificates, ensure_self_signed
 from sora.servers.lmtp import IDLE_TIMEOUT, PRIVATE_NETWORKS, LmtpFactory, LmtpServices
 from sora.storage.interfaces.model import FetchWant, NewMailbox
-from tests.blocking_store import BlockingStore
-from tests.memory_objects import MemoryObjects
-from tests.needs import has_ipv6
+from tests.support.blocking_store import BlockingStore
+from tests.support.memory_objects import MemoryObjects
+from tests.support.needs import has_ipv6
 from tests.unit.mail.delivery.deliver_case import examine
 
 reactor: Any = _reactor

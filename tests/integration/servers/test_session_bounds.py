@@ -15,7 +15,7 @@ from tests.integration.serving import (
     in_thread,
     message,
 )
-from tests.long import long_test
+from tests.support.long import long_test
 
 LIMITED_SERVER = """
 [servers.hasty]

@@ -58,7 +58,7 @@ from tests.integration.cells.cells import CellTests
 from tests.integration.servers.ldap_server import SEARCHER, SECRET, SUFFIX, get_slapd
 from tests.integration.serving import ANNA, HOST, PASSWORD, ServiceTests, message
 from tests.integration.webmail.admin_page_user import KEY, TABLE, send
-from tests.long import long_test
+from tests.support.long import long_test
 
 BEN, CY = "ben@example.org", "cy@example.org"
 NOWHERE = "ldap://127.0.0.1:1"

@@ -10,9 +10,9 @@ from pwd import getpwuid
 from typing import Any
 
 from sora.host.setup.web_server import _NGINX_LOCATION, _NGINX_WEBMAIL
-from tests.integration.clients.programs import die_with_parent, free_ports, wait_until_listening
 from tests.integration.serving import ANNA, HOST, PASSWORD, ServiceTests, in_thread, message
-from tests.needs import require
+from tests.support.needs import require
+from tests.support.programs import die_with_parent, free_ports, wait_until_listening
 
 TABLE = f"""
 [servers.http_user_api]

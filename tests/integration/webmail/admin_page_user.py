@@ -1,5 +1,6 @@
 """A simulated administrator in a browser, and the server that they use."""
 
+import imaplib
 import json
 import re
 import socket
@@ -12,7 +13,7 @@ from typing import Any
 from sora.core.listening import TcpAddress
 from tests.integration.serving import HOST, PASSWORD, RunningServer, ServiceTests, in_thread
 from tests.integration.webmail.browser import Browser
-from tests.needs import require
+from tests.support.needs import require
 
 KEY = "a-key-of-operators"
 TABLE = f"""
@@ -132,3 +133,13 @@ class AdminPageTests(ServiceTests):
                 self.assertEqual(errors, [])
 
         await in_thread(use)
+
+
+def open_imap(user: AdminPageUser, address: str, password: str) -> imaplib.IMAP4:
+    client = imaplib.IMAP4(HOST, user.server.ports["imap"])
+    try:
+        client.login(address, password)
+    except imaplib.IMAP4.error:
+        client.shutdown()
+        raise
+    return client

@@ -12,8 +12,8 @@ import time
 from pathlib import Path
 from typing import Any, Final
 
-from tests.host_guard import HOST_PATH
-from tests.needs import BROWSERS, HEADLESS_SHELLS, find_program
+from tests.support.host_guard import HOST_PATH
+from tests.support.needs import BROWSERS, HEADLESS_SHELLS, find_program
 
 LIMIT: Final = 90.0
 """Timeout in seconds for each operation."""

@@ -5,8 +5,8 @@ from typing import Any
 
 from sora.core.listening import TcpAddress
 from tests.integration.serving import ANNA, HOST, PASSWORD, ServiceTests, in_thread, message
-from tests.integration.webmail.admin_page_user import KEY, TABLE, AdminPageTests, AdminPageUser, send
-from tests.long import long_test
+from tests.integration.webmail.admin_page_user import KEY, TABLE, AdminPageTests, AdminPageUser, open_imap, send
+from tests.support.long import long_test
 
 WEBMAIL = f"""
 [servers.http_user_api]
@@ -16,16 +16,6 @@ webmail = true
 BEN, EVE, SALES, BOSS, ZOE = *(f"{name}@example.org" for name in ("ben", "eve", "sales", "boss")), "zoe@example.com"
 GONE = "gone@example.org"
 RULE = b'require "fileinto";\nif header :contains "subject" "Invoice" {\n  fileinto "Archive";\n}\n'
-
-
-def open_imap(user: AdminPageUser, address: str, password: str) -> imaplib.IMAP4:
-    client = imaplib.IMAP4(HOST, user.server.ports["imap"])
-    try:
-        client.login(address, password)
-    except imaplib.IMAP4.error:
-        client.shutdown()
-        raise
-    return client
 
 
 class SessionTests(ServiceTests):

@@ -3,9 +3,8 @@
 import json
 
 from tests.integration.serving import ANNA, PASSWORD
-from tests.integration.webmail.admin_page_user import AdminPageTests, AdminPageUser
-from tests.integration.webmail.test_dashboard import open_imap
-from tests.long import long_test
+from tests.integration.webmail.admin_page_user import AdminPageTests, AdminPageUser, open_imap
+from tests.support.long import long_test
 
 CARL, DORA = "carl@example.org", "dora@example.org"
 TABLE = (

@@ -1,17 +1,13 @@
 """Tests of the webmail in a real browser: login, reading, moving, searching, and malicious mail."""
 
-import http.server
-import threading
 import time
-from typing import Any
 
 from tests.integration.serving import ANNA, PASSWORD
 from tests.integration.webmail.browser import LIMIT
+from tests.integration.webmail.sample_mail import END_SIGN_IN, ONE, PictureServer, make_message
 from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser, write_import
-from tests.long import long_test
+from tests.support.long import long_test
 
-ONE = "Message-ID: <one@example.net>\r\n"
-END_SIGN_IN = "fetch('/webmail/session', { method: 'DELETE' }).then(() => 1)"
 INVITATION = """--x\r
 Content-Type: text/calendar; method=REQUEST\r
 \r
@@ -42,42 +38,6 @@ HOSTILE = """<html><head><style>body {{ height: 100vh; background: url({address}
 <form action="{address}/form"><input></form>
 <div style="position: fixed; inset: 0; width: 5000px; height: 5000px; z-index: 99999" id="cover"></div>
 <base href="{address}/"><link rel="stylesheet" href="{address}/sheet.css"></body></html>"""
-
-
-def make_message(subject: str, text: str = "Some text.", *, more: str = "") -> bytes:
-    """Return a message with a text."""
-    type = "" if "Content-Type" in more else "Content-Type: text/plain; charset=utf-8\r\n"
-    head = f"From: Bob <bob@example.net>\r\nTo: {ANNA}\r\nSubject: {subject}\r\nMIME-Version: 1.0\r\n{type}{more}"
-    return f"{head}\r\n{text}\r\n".encode()
-
-
-class PictureServer:
-    """A sender's web server that tracks who loads its images."""
-
-    def __init__(self) -> None:
-        self.asked: list[tuple[str, str | None]] = []
-        """Paths, each with the page that asked."""
-        asked = self.asked
-
-        class Handler(http.server.BaseHTTPRequestHandler):
-            def do_GET(self) -> None:
-                asked.append((self.path, self.headers["referer"]))
-                self.send_response(200)
-                self.send_header("Content-Type", "image/svg+xml")
-                self.end_headers()
-                self.wfile.write(b'<svg xmlns="http://www.w3.org/2000/svg" width="9" height="9"/>')
-
-            def log_message(self, *_: Any) -> None:
-                """Suppress the request log."""
-
-        self._server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        self.address = f"http://127.0.0.1:{self._server.server_port}"
-        threading.Thread(target=self._server.serve_forever, daemon=True).start()
-
-    def close(self) -> None:
-        """Stop."""
-        self._server.shutdown()
-        self._server.server_close()
 
 
 class ReadingTests(WebmailTests):

@@ -1,8 +1,8 @@
 """Reading mail by keys, with a screen reader, on other layouts and in other regions."""
 
-from tests.integration.webmail.test_webmail import make_message
+from tests.integration.webmail.sample_mail import make_message
 from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser, write_import
-from tests.long import long_test
+from tests.support.long import long_test
 
 SPOKEN = "document.querySelector('.announcement').textContent"
 PRESS = "!document.body.dispatchEvent(new KeyboardEvent('keydown', { bubbles: true, cancelable: true, %s }))"

@@ -6,11 +6,11 @@ from typing import Any
 
 from sora.servers.webmail.files import OWN_FOLDER
 from tests.integration.serving import ANNA
-from tests.integration.webmail.test_webmail import make_message
+from tests.integration.webmail.sample_mail import make_message
 from tests.integration.webmail.webmail_user import TABLE, WebmailTests, WebmailUser, write_import
-from tests.long import long_test
+from tests.support.long import long_test
 from tests.unit.webmail.script_reading import read_language
-from tests.unit.webmail.test_texts import LANGUAGES
+from tests.unit.webmail.translations import LANGUAGES
 
 NAME = "Harbour <Mail> $VERSION"
 INITIALS = [

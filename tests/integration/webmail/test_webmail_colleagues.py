@@ -3,7 +3,7 @@
 from sora.storage.interfaces.identities import IdentitySettings, make_address_id
 from tests.integration.serving import PASSWORD_HASH
 from tests.integration.webmail.webmail_user import TABLE, WebmailTests, WebmailUser
-from tests.long import long_test
+from tests.support.long import long_test
 
 SUGGESTIONS = "[...document.querySelectorAll('#people-to li')].map((one) => one.innerText.replace(/\\s+/g, ' '))"
 

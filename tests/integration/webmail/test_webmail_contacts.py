@@ -3,10 +3,10 @@
 import json
 from typing import Any
 
-from tests.integration.webmail.test_webmail import PictureServer, make_message
-from tests.integration.webmail.test_webmail_settings import TYPE
+from tests.integration.webmail.page_actions import CHOOSE_FILE, TYPE
+from tests.integration.webmail.sample_mail import PictureServer, make_message
 from tests.integration.webmail.webmail_user import TABLE, WebmailTests, WebmailUser, write_import
-from tests.long import long_test
+from tests.support.long import long_test
 
 GOOGLE = """First Name,Last Name,Birthday,Notes,Labels,E-mail 1 - Label,E-mail 1 - Value,Phone 1 - Label,\
 Phone 1 - Value,Address 1 - Label,Address 1 - Street,Address 1 - City
@@ -117,13 +117,6 @@ SET_UP = """(async () => {
   window.rewrite = (octets, write) =>
     write(read(octets).contacts.map(({ card, groups }) => ({ card: { uid: "u", ...card }, groups })));
 })()"""
-CHOOSE_FILE = """(([name, text]) => {
-  const files = new DataTransfer();
-  files.items.add(new File([text], name));
-  const field = document.querySelector("#contact-file");
-  field.files = files.files;
-  field.dispatchEvent(new Event("change"));
-})(%s)"""
 CATCH_DOWNLOAD = """(() => {
   const makeUrl = URL.createObjectURL;
   URL.createObjectURL = (blob) => (blob.text().then((text) => (window.saved = text)), makeUrl(blob));

@@ -7,18 +7,15 @@ import zipfile
 from email import message_from_bytes, policy
 from typing import Any
 
-from tests.faults.test_case_relay import SmtpSink
 from tests.integration.serving import ANNA, fetched
-from tests.integration.webmail.test_webmail import ONE, make_message
-from tests.integration.webmail.test_webmail_writing import PASTE, RELAY, write_subject
+from tests.integration.webmail.page_actions import PASTE, RELAY, write_subject
+from tests.integration.webmail.sample_mail import FRAME, HTML, ONE, PICTURE, make_message
 from tests.integration.webmail.webmail_user import TABLE, WebmailTests, WebmailUser, write_import
-from tests.long import long_test
-from tests.unit.mime.test_wrapped import ENTITY, WINMAIL, write_signed
+from tests.support.long import long_test
+from tests.support.smtp_sink import SmtpSink
+from tests.unit.mime.wrapped_samples import ENTITY, WINMAIL, write_signed
 
-HTML = "Content-Type: text/html; charset=utf-8\r\n"
 MIXED = "Content-Type: multipart/mixed; boundary=x\r\n"
-FRAME = "document.querySelector('iframe.mail').contentDocument"
-PICTURE = "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mP8z8BQDwAEhQGAhKmMIQAAAABJRU5ErkJggg=="
 QUESTIONS = """<style>p.odd { color: #a00 } .composer { display: none }</style>
 <p class="odd" style="position: fixed; margin-top: -900px">First question?</p><p>Second question?</p>
 <p>Attached secret.</p><img src="https://example.net/chart.png">\

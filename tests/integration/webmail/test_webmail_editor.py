@@ -5,9 +5,9 @@ from email import message_from_bytes, policy
 from typing import Any
 from urllib.parse import quote
 
-from tests.integration.webmail.test_webmail_writing import ATTACH, HOLD_UPLOADS, SAVE, begin_message
+from tests.integration.webmail.page_actions import ATTACH, HOLD_UPLOADS, SAVE, begin_message
 from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser, write_import
-from tests.long import long_test
+from tests.support.long import long_test
 
 RECIPIENTS = """["to", "cc", "bcc"].map((field) => {
   const chips = document.querySelector(`#write-${field}`)?.parentElement.querySelectorAll(".chip") ?? [];

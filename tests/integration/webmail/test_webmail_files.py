@@ -6,7 +6,7 @@ from email.message import EmailMessage
 from typing import Any
 
 from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser, write_import
-from tests.long import long_test
+from tests.support.long import long_test
 
 READ_CONTACTS = f"""Promise.all([{write_import("contacts/import-file.js")}, {write_import("contacts/cards.js")}])
   .then(([{{ readContactFile }}, {{ listAddresses, readName }}]) => %s.map((text) => {{

@@ -3,7 +3,7 @@
 from typing import Any
 
 from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser, write_import
-from tests.long import long_test
+from tests.support.long import long_test
 
 MODULES = [
     "store.js",

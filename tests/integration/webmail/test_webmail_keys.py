@@ -2,10 +2,10 @@
 
 import json
 
-from tests.integration.webmail.test_webmail import make_message
-from tests.integration.webmail.test_webmail_lists import FolderTests
+from tests.integration.webmail.folder_case import FolderTests
+from tests.integration.webmail.sample_mail import make_message
 from tests.integration.webmail.webmail_user import WebmailUser, write_import
-from tests.long import long_test
+from tests.support.long import long_test
 
 DELAY_MILLISECONDS = 300
 DANGEROUS_TEXT = "Dear sje"

@@ -13,9 +13,9 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from sora.relay.push_service import PushServiceClient
 from sora.storage.interfaces.push_subscriptions import PushSubscription
 from tests.integration.serving import ANNA, TIMEOUT
-from tests.integration.webmail.test_webmail import END_SIGN_IN, make_message
+from tests.integration.webmail.sample_mail import END_SIGN_IN, make_message
 from tests.integration.webmail.webmail_user import TABLE, WebmailTests, WebmailUser, write_import
-from tests.long import long_test
+from tests.support.long import long_test
 
 PUSH_HOST = "127.0.0.1:9"
 CLIENT_KEY = ec.derive_private_key(7, ec.SECP256R1()).public_key()

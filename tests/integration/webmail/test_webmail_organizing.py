@@ -5,10 +5,10 @@ from email import message_from_bytes, policy
 from typing import Any
 
 from tests.integration.serving import ANNA, fetched
-from tests.integration.webmail.test_webmail import ONE, make_message
-from tests.integration.webmail.test_webmail_lists import REPLY, TEAM, FolderTests
+from tests.integration.webmail.folder_case import REPLY, TEAM, FolderTests
+from tests.integration.webmail.sample_mail import ONE, make_message
 from tests.integration.webmail.webmail_user import WebmailUser, write_import
-from tests.long import long_test
+from tests.support.long import long_test
 
 REQUESTS_MAX = 10
 """Requests of a returning visitor before the inbox appears, with the page itself and all cached files."""

@@ -1,8 +1,8 @@
 """A click counts although the page changes between the press and the release of the mouse's button."""
 
-from tests.integration.webmail.test_webmail import make_message
+from tests.integration.webmail.sample_mail import make_message
 from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser, write_import
-from tests.long import long_test
+from tests.support.long import long_test
 
 PUSH_DOWN = "document.querySelector('.scroller .subject').style.height = '200px'"
 """What a picture or a frame does when it has loaded."""

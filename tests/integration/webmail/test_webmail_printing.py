@@ -4,10 +4,10 @@ import base64
 import re
 
 from tests.integration.serving import ANNA
-from tests.integration.webmail.test_webmail import make_message
-from tests.integration.webmail.test_webmail_lists import FolderTests
+from tests.integration.webmail.folder_case import FolderTests
+from tests.integration.webmail.sample_mail import make_message
 from tests.integration.webmail.webmail_user import WebmailUser
-from tests.long import long_test
+from tests.support.long import long_test
 
 RECEIPT = '<div style="height: 1300px">Boots</div>Total'
 """Longer than a page. With its heading it fits on two."""

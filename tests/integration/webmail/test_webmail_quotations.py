@@ -3,10 +3,9 @@
 import json
 from typing import Any
 
-from tests.integration.webmail.test_webmail import make_message
-from tests.integration.webmail.test_webmail_correspondence import FRAME, HTML, PICTURE
+from tests.integration.webmail.sample_mail import FRAME, HTML, PICTURE, make_message
 from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser, write_import
-from tests.long import long_test
+from tests.support.long import long_test
 
 MODULES = ["store.js", "templates.js", "writing/answering.js", "writing/draft.js", "content/parse-html.js"]
 MODULES += ["views/message-content.js", "content/link-domains.js"]

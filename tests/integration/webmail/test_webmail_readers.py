@@ -6,11 +6,11 @@ from typing import Any
 
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from tests.integration.serving import ANNA, PASSWORD_HASH, fetched
-from tests.integration.webmail.test_webmail import ONE, make_message
-from tests.integration.webmail.test_webmail_contacts import CHOOSE_FILE
-from tests.integration.webmail.test_webmail_lists import REPLY, TEAM, FolderTests
+from tests.integration.webmail.folder_case import REPLY, TEAM, FolderTests
+from tests.integration.webmail.page_actions import CHOOSE_FILE
+from tests.integration.webmail.sample_mail import ONE, make_message
 from tests.integration.webmail.webmail_user import WebmailUser, write_import
-from tests.long import long_test
+from tests.support.long import long_test
 
 MODULES = [
     *("templates.js", "content/calendar.js", "invitations/card.js", "invitations/repetition.js", "views/avatar.js"),

@@ -2,9 +2,9 @@
 
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from tests.integration.serving import ANNA, PASSWORD, PASSWORD_HASH
-from tests.integration.webmail.test_webmail import END_SIGN_IN, ONE, make_message
+from tests.integration.webmail.sample_mail import END_SIGN_IN, ONE, make_message
 from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser, write_import
-from tests.long import long_test
+from tests.support.long import long_test
 
 OTHER = "ben@example.org"
 HTML = "Content-Type: text/html; charset=utf-8\r\n"

@@ -1,9 +1,9 @@
 """Searches in the webmail: pasted texts, the best matches, and similar words."""
 
-from tests.integration.webmail.test_webmail import make_message
-from tests.integration.webmail.test_webmail_lists import FolderTests
+from tests.integration.webmail.folder_case import FolderTests
+from tests.integration.webmail.sample_mail import make_message
 from tests.integration.webmail.webmail_user import WebmailUser
-from tests.long import long_test
+from tests.support.long import long_test
 
 BEST = ("Garden party", "Party in the garden", "Parties in gardens")
 

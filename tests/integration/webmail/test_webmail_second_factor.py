@@ -6,7 +6,7 @@ from twisted.internet.threads import blockingCallFromThread
 
 from tests.integration.serving import ANNA, HOST, PASSWORD
 from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser
-from tests.long import long_test
+from tests.support.long import long_test
 
 AUTHENTICATOR = {"protocol": "ctap2", "transport": "usb", "automaticPresenceSimulation": True}
 

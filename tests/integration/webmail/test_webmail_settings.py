@@ -4,11 +4,11 @@ import json
 from typing import Any
 
 from sora.sieve.compile import compile_script
-from tests.faults.test_case_relay import SmtpSink
-from tests.integration.webmail.test_webmail import make_message
-from tests.integration.webmail.test_webmail_writing import RELAY
+from tests.integration.webmail.page_actions import RELAY, TYPE
+from tests.integration.webmail.sample_mail import make_message
 from tests.integration.webmail.webmail_user import TABLE, WebmailTests, WebmailUser, write_import
-from tests.long import long_test
+from tests.support.long import long_test
+from tests.support.smtp_sink import SmtpSink
 
 EXTENSIONS = ["comparator-i;unicode-casemap", "mailboxid"]
 RULES: list[dict[str, Any]] = [
@@ -37,12 +37,6 @@ RULES: list[dict[str, Any]] = [
         "stops": True,
     },
 ]
-TYPE = """(([selector, value]) => {
-  const field = document.querySelector(selector);
-  field.value = value;
-  field.dispatchEvent(new Event("input", { bubbles: true }));
-  field.dispatchEvent(new Event("change", { bubbles: true }));
-})(%s)"""
 
 
 class SettingsTests(WebmailTests):

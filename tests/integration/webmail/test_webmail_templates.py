@@ -4,7 +4,7 @@ import json
 from typing import Any
 
 from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser, write_import
-from tests.long import long_test
+from tests.support.long import long_test
 
 HOSTILE = '"><img src=x onerror="window.harm = 1"><script>window.harm = 1</script>&amp;\0'
 CASES: dict[str, tuple[str, Any]] = {

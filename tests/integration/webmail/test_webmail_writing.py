@@ -7,33 +7,19 @@ from email.utils import parsedate_to_datetime
 from typing import Any
 from urllib.parse import quote
 
-from tests.faults.test_case_relay import SmtpSink
-from tests.integration.webmail.test_webmail import ONE, make_message
+from tests.integration.webmail.page_actions import (
+    ATTACH,
+    HOLD_UPLOADS,
+    PASTE,
+    RELAY,
+    SAVE,
+    begin_message,
+    write_subject,
+)
+from tests.integration.webmail.sample_mail import ONE, make_message
 from tests.integration.webmail.webmail_user import TABLE, WebmailTests, WebmailUser, write_import
-from tests.long import long_test
-
-RELAY = """
-[relay]
-type = "smtp"
-smtp_host = "127.0.0.1:{port}"
-smtp_tls = false
-"""
-ATTACH = """(() => {
-  const files = new DataTransfer();
-  files.items.add(new File(["a,b"], "table.csv", { type: "text/csv" }));
-  const input = document.querySelector(".attach input");
-  input.files = files.files;
-  input.dispatchEvent(new Event("change"));
-})()"""
-
-HOLD_UPLOADS = """(() => {
-  const { send } = XMLHttpRequest.prototype;
-  window.uploads = [];
-  XMLHttpRequest.prototype.send = function (file) {
-    const fail = () => Object.defineProperty(this, "status", { value: 400 }).dispatchEvent(new Event("load"));
-    uploads.push({ finish: () => send.call(this, file), fail });
-  };
-})()"""
+from tests.support.long import long_test
+from tests.support.smtp_sink import SmtpSink
 
 ADD_IDENTITY = f"""(async () => {{
   const {{ changeObjects }} = await {write_import("jmap/connection.js")};
@@ -65,12 +51,6 @@ CHANGE_SENDER = f"""(async () => {{
   changeSender(draft, club);
   return {{ plain, html: draft.html, bcc: draft.bcc.map((one) => one.email), names: [club.name, work.name] }};
 }})()"""
-
-SAVE = f"""(async () => {{
-  const [{{ state }}, {{ saveDraft }}] = [await {write_import("store.js")}, await {write_import("writing/saving.js")}];
-  await saveDraft(state.draft);
-  await new Promise(requestAnimationFrame);
-}})()"""
 READ_COLOURS = """(() => {
   const theirs = document.querySelector("blockquote p");
   const [own, text, box] = [document.querySelector(".quotation"), theirs, theirs.parentElement]
@@ -97,34 +77,12 @@ Content-ID: <wall@a>
 
 behind
 --x--""".replace("\n", "\r\n")
-PASTE = """((selector, texts, picture) => {
-  const clipboardData = new DataTransfer();
-  for (const [type, text] of Object.entries(texts)) clipboardData.setData(type, text);
-  if (picture) clipboardData.items.add(new File([picture], "image.png", { type: "image/png" }));
-  const field = document.querySelector(selector);
-  field.focus();
-  field.dispatchEvent(new ClipboardEvent("paste", { clipboardData, cancelable: true }));
-})(...%s)"""
 
 
 def wait_for_keyword(user: WebmailUser, keyword: str) -> None:
     """Wait until an Email has a keyword."""
     user.browser.run(f"{write_import('store.js')}.then(({{ state }}) => void (window.emails = state.emails))")
     user.wait(f"[...emails.values()].some((email) => email.keywords.{keyword})")
-
-
-def write_subject(user: WebmailUser) -> None:
-    """Give the message a subject, without which the page asks before it sends."""
-    user.browser.run("document.querySelector('#write-subject').focus()")
-    user.browser.write("Hello")
-
-
-def begin_message(user: WebmailUser, address: str) -> None:
-    """Begin a message to somebody."""
-    user.click("Write")
-    user.wait("document.activeElement.id === 'write-to' && !document.querySelector('.chip')")
-    user.browser.write(f"{address},")
-    write_subject(user)
 
 
 def list_pictures(message: Any) -> list[bytes]:

@@ -19,10 +19,10 @@ from twisted.internet import reactor
 from twisted.internet.defer import ensureDeferred
 from twisted.internet.threads import blockingCallFromThread
 
-from tests.integration.package_resources import share_in_package
 from tests.integration.serving import ANNA, HOST, PASSWORD, RunningServer, ServiceTests, in_thread
 from tests.integration.webmail.browser import Browser
-from tests.needs import require
+from tests.support.needs import require
+from tests.support.package_resources import share_in_package
 
 TABLE = f"""
 [servers.http_user_api]

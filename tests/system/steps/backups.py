@@ -10,8 +10,8 @@ from datetime import UTC, datetime
 from functools import partial
 
 from tests.model.account import ModelMailbox
+from tests.support.blocking_clients import eventually, expect, send_by_lmtp
 from tests.system import checks, letters
-from tests.system.clients import eventually, expect, send_by_lmtp
 from tests.system.installation import SPARE
 from tests.system.model import GRACE_DAYS, OUTSIDE, MailCopy, Person, SystemModel
 from tests.system.steps import people

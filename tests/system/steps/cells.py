@@ -5,9 +5,9 @@ import time
 from collections.abc import Callable
 from functools import partial
 
-from tests.integration import warm
+from tests.support import warm
+from tests.support.blocking_clients import eventually
 from tests.system import checks
-from tests.system.clients import eventually
 from tests.system.model import DOMAIN, Person
 from tests.system.steps.table import step
 from tests.system.world import World, require

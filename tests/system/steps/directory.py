@@ -3,7 +3,7 @@
 import time
 from datetime import UTC, datetime
 
-from tests.system.clients import eventually, expect
+from tests.support.blocking_clients import eventually, expect
 from tests.system.installation import GROUPS, PEOPLE
 from tests.system.model import DOMAIN, Person, Team
 from tests.system.steps.mail import deliver

@@ -3,8 +3,8 @@
 Each step runs the checks in the changed state, and then returns everybody to `DOMAIN`, which the other steps expect.
 """
 
+from tests.support.blocking_clients import eventually, expect
 from tests.system import checks
-from tests.system.clients import eventually, expect
 from tests.system.model import DOMAIN, SECOND_DOMAIN, Person
 from tests.system.steps.directory import sync_directory
 from tests.system.steps.people import give_alias, is_local

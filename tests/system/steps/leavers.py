@@ -2,8 +2,8 @@
 
 from functools import partial
 
+from tests.support.blocking_clients import eventually, expect
 from tests.system.checks import check_accounts, check_mail, check_relay
-from tests.system.clients import eventually, expect
 from tests.system.model import OUTSIDE, Person
 from tests.system.steps.mail import deliver
 from tests.system.steps.people import expect_refusal, is_local, set_suspension

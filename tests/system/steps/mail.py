@@ -7,8 +7,8 @@ from functools import partial
 from typing import Any
 
 from tests.model.account import DELETED
+from tests.support.blocking_clients import BlockingJmapClient, LineClient, eventually, expect
 from tests.system import checks, letters
-from tests.system.clients import BlockingJmapClient, LineClient, eventually, expect
 from tests.system.model import DEFAULT_MAILBOXES, GRACE_DAYS, Person
 from tests.system.steps.people import ADDRESSES, set_quota
 from tests.system.steps.table import step

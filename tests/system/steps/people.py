@@ -2,8 +2,8 @@
 
 from functools import partial
 
+from tests.support.blocking_clients import JmapSocket, eventually, expect, make_basic_header, request
 from tests.system.checks import check_relay
-from tests.system.clients import JmapSocket, eventually, expect, make_basic_header, request
 from tests.system.model import CATCH_ALL, DOMAIN, OUTSIDE, Person, Team
 from tests.system.steps.table import step
 from tests.system.world import OpenSignIn, World, require

@@ -1,8 +1,8 @@
 """Team mailboxes, and the right to send as another account."""
 
 from tests.model.account import ModelMailbox
+from tests.support.blocking_clients import expect
 from tests.system.checks import check_imap, check_senders
-from tests.system.clients import expect
 from tests.system.model import Person, Team
 from tests.system.steps.people import is_local
 from tests.system.steps.table import step

@@ -9,8 +9,8 @@ from functools import partial
 from typing import Any
 
 from tests.integration.s3.fake_s3 import Fault
+from tests.support.blocking_clients import BlockingImapClient, eventually, expect, send_by_lmtp
 from tests.system import checks, journal, letters
-from tests.system.clients import BlockingImapClient, eventually, expect, send_by_lmtp
 from tests.system.clock import DAY, advance_clock
 from tests.system.model import GRACE_DAYS
 from tests.system.steps.mail import deliver

@@ -11,9 +11,9 @@ from sora.admin.cli import main
 from sora.admin.command_group import TEXT_COMMANDS
 from sora.admin.completion import SHELLS, make_script
 from sora.admin.manual import iterate_commands, make_page
-from tests.integration.clients.programs import run
-from tests.needs import require
-from tests.unit.admin.test_cli import USER, CliTestCase
+from tests.support.needs import require
+from tests.support.programs import run
+from tests.unit.admin.cli_case import USER, CliTestCase
 
 COMPLETION_PROBES = """
 try() { COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); _sora_admin; echo "${COMPREPLY[*]}"; }

@@ -19,8 +19,8 @@ from sora.config.auth import AuthSection
 from sora.core.process_requests import RUN_OPERATION
 from sora.protocols.sasl.passwords import hash_password
 from sora.storage.postgres.connection.change_page import ChangePage, create_page
-from tests.blocking_store import BlockingStore
-from tests.unit.auth.test_login import FakeHashing
+from tests.support.blocking_store import BlockingStore
+from tests.unit.auth.login_case import FakeHashing
 
 PEER = "192.0.2.7"
 

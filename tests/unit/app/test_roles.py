@@ -14,7 +14,7 @@ from sora.app.wiring import api, background, servers
 from sora.config.load import parse_configuration
 from sora.core.errors import ConfigurationInvalid
 from sora.core.process_requests import BEGIN_COMMAND
-from tests.blocking_store import BlockingStore
+from tests.support.blocking_store import BlockingStore
 
 
 class RecordingRole:

@@ -14,7 +14,7 @@ from sora.auth.certificate import NAME_READERS, NAMES_MAX, CertificateNames, rea
 from sora.auth.login import SignedIn
 from sora.core.errors import AuthenticationFailed
 from sora.storage.interfaces.accounts import AccountStatus
-from tests.unit.auth.test_login import PEER, USER, LoginTestCase
+from tests.unit.auth.login_case import PEER, USER, LoginTestCase
 
 PRINCIPAL = x509.ObjectIdentifier("1.3.6.1.4.1.311.20.2.3")
 END = datetime(2040, 1, 1, tzinfo=UTC)

@@ -21,7 +21,7 @@ from sora.storage.interfaces.credentials import NewCredential
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.interfaces.single_sign_on import LinkPurpose
 from tests.unit.auth.issuer import LINK
-from tests.unit.auth.test_login import USER, LoginTestCase
+from tests.unit.auth.login_case import USER, LoginTestCase
 
 ALIAS = "alias-" + USER
 

@@ -18,7 +18,7 @@ from sora.auth.hashing_pool import (
 from sora.config.auth import AuthSection
 from sora.core.errors import Busy
 from sora.protocols.sasl.passwords import hash_password
-from tests.blocking_store import BlockingStore
+from tests.support.blocking_store import BlockingStore
 
 ANY_REQUESTER = HashingRequester()
 

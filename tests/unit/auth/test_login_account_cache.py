@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from sora.auth.login_account_cache import CACHE_TTL, LoginAccountCache
 from sora.core.ids import AccountId
 from sora.storage.interfaces.accounts import AccountStatus, LoginAccount
-from tests.blocking_store import BlockingStore
+from tests.support.blocking_store import BlockingStore
 
 ANN, ALIAS, BOB = "ann@example.org", "a@example.org", "bob@example.org"
 

@@ -12,7 +12,7 @@ from sora.core.errors import AuthenticationFailed, Busy, DatabaseUnavailable
 from sora.protocols.sasl import passwords
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.masters import MasterUse, NewMaster
-from tests.unit.auth.test_login import COST, PEER, USER, LoginTestCase
+from tests.unit.auth.login_case import COST, PEER, USER, LoginTestCase
 
 MASTERED = f"{USER}*admin"
 

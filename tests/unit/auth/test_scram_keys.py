@@ -17,9 +17,9 @@ from sora.protocols.sasl.scram import DEFAULT_ITERATIONS, ScramMechanism, make_s
 from sora.storage.interfaces.accounts import AccountStatus, CredentialKind
 from sora.storage.interfaces.credentials import NewCredential
 from sora.storage.interfaces.model import NewMailbox
-from tests.blocking_store import BlockingStore
-from tests.unit.auth.test_login import COST, PEER, USER, LoginTestCase
-from tests.unit.protocols.sasl.test_scram import make_client_final
+from tests.support.blocking_store import BlockingStore
+from tests.unit.auth.login_case import COST, PEER, USER, LoginTestCase
+from tests.unit.protocols.sasl.scram_client import make_client_final
 
 MAIN, APP = (make_stored_keys(word, DEFAULT_ITERATIONS) for word in (b"main", b"app"))
 

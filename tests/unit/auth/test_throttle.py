@@ -22,7 +22,7 @@ from sora.auth.throttle import (
     ThrottleFact,
     ThrottleRules,
 )
-from tests.long import long_test
+from tests.support.long import long_test
 
 USER = "user@example.org"
 PEER = "192.0.2.7"

@@ -9,7 +9,7 @@ from bench.processes import ProcessTree
 from bench.slow_sync import compile_slow_sync
 from twisted.trial import unittest
 
-from tests.needs import require
+from tests.support.needs import require
 
 SECONDS = 0.02
 PROGRAM = """

@@ -10,8 +10,8 @@ from sora.certificates.certificate_directory import CertificateDirectory
 from sora.certificates.pair import make_pair_path
 from sora.certificates.vault import PrivateKeyVault
 from sora.storage.interfaces.certificates import CertificateRow
-from tests.blocking_store import BlockingStore
-from tests.memory_objects import MemoryObjects
+from tests.support.blocking_store import BlockingStore
+from tests.support.memory_objects import MemoryObjects
 
 NAME = "mail.example.org"
 

@@ -5,7 +5,7 @@ from twisted.trial import unittest
 
 from sora.certificates.acme_client import AcmeChallenge
 from sora.certificates.proofs import HTTP, TLS, SharedChallengeAnswers
-from tests.blocking_store import BlockingStore
+from tests.support.blocking_store import BlockingStore
 
 
 class SharedAnswersTests(unittest.TestCase):

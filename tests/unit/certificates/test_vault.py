@@ -9,7 +9,7 @@ from sora.app.wiring.objects import open_objects
 from sora.certificates.vault import PrivateKeyVault
 from sora.config.load import parse_configuration
 from sora.core.errors import ObjectStoreUnavailable
-from tests.blocking_store import BlockingStore
+from tests.support.blocking_store import BlockingStore
 
 KEYS = {"first": "11" * 32, "second": "22" * 32}
 

@@ -4,7 +4,7 @@ from twisted.trial import unittest
 
 from sora.cluster.members import MemberState
 from sora.cluster.membership_timing import MembershipTiming
-from tests.long import long_test
+from tests.support.long import long_test
 from tests.unit.cluster.network import Faults, Network, Node
 
 LOSSY_NETWORK = Faults(loss=0.1, twice=0.2, delay=0.15)

@@ -13,7 +13,7 @@ from sora.config.secret import Secret
 from sora.config.servers import ServerSection
 from sora.config.setting import NestedTable, list_settings
 from sora.core.errors import ConfigurationInvalid
-from tests.long import long_test
+from tests.support.long import long_test
 
 OWNERS_EXAMPLES = {
     "an IMAP proxy": (

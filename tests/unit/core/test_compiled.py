@@ -15,8 +15,8 @@ import sora.protocols.lmtp.framer  # noqa: F401  the modules with compiled funct
 from sora.core.compiled import REFERENCES
 from sora.mime.headers import split_lines
 from tests.faults import octets
-from tests.long import long_test
-from tests.needs import require
+from tests.support.long import long_test
+from tests.support.needs import require
 
 
 class CompiledTests(unittest.SynchronousTestCase):

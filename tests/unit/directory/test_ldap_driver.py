@@ -8,7 +8,7 @@ from sora.config.directory import DirectorySection, LdapSection
 from sora.core.errors import DirectoryUnavailable
 from sora.directory.people import DirectoryPerson, PasswordVerdict
 from sora.protocols.sasl.passwords import generate_password
-from tests.needs import require
+from tests.support.needs import require
 
 ANN = DirectoryPerson(id="1", label="cn=ann", addresses=())
 

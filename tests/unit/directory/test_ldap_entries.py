@@ -16,7 +16,7 @@ from sora.directory.ldap_entries import (
     select_referrals,
 )
 from sora.directory.people import read_quota
-from tests.needs import require
+from tests.support.needs import require
 
 SECTION = LdapSection(preset="active-directory", filter="(a=b)").apply_preset()
 

@@ -13,8 +13,8 @@ from sora.certificates.pair import make_pair_path
 from sora.core.errors import ObjectStoreUnavailable
 from sora.jobs.certificates import CertificateMirror
 from sora.storage.interfaces.certificates import CertificateRow
-from tests.blocking_store import BlockingStore
-from tests.memory_objects import MemoryObjects
+from tests.support.blocking_store import BlockingStore
+from tests.support.memory_objects import MemoryObjects
 
 
 class CertificateMirrorTests(unittest.TestCase):

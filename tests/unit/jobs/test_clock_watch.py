@@ -15,8 +15,8 @@ from sora.jobs.clock_watch import REPAIR_INTERVAL, ClockWatcher
 from sora.jobs.collect import Collector
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.clock import ClockState
-from tests.blocking_store import BlockingStore
-from tests.memory_objects import MemoryObjects
+from tests.support.blocking_store import BlockingStore
+from tests.support.memory_objects import MemoryObjects
 
 HOUR = 3_600
 DAY = 24 * HOUR

@@ -17,7 +17,7 @@ from sora.mime.description import VERSION
 from sora.observe import metrics
 from sora.observe.meters import read_value
 from tests.contract.mail import message, new_body, new_message
-from tests.memory_objects import MemoryObjects
+from tests.support.memory_objects import MemoryObjects
 from tests.unit.mail.fixture import MailFixture, RecordingProxy
 
 HTML = b"Content-Type: text/html\r\n\r\n<p>number %d</p>\r\n"

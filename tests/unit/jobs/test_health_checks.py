@@ -15,7 +15,7 @@ from sora.observe.meters import read_value
 from sora.storage.interfaces.accounts import StoreTotals
 from sora.storage.interfaces.backups import BackupRecord
 from sora.storage.requester import CHECK_REQUESTER, Requester, get_requester
-from tests.blocking_store import BlockingStore
+from tests.support.blocking_store import BlockingStore
 
 
 class FakeComponent:

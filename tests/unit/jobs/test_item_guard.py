@@ -10,8 +10,8 @@ from sora import aio
 from sora.core.errors import Busy, DatabaseUnavailable, ObjectStoreUnavailable
 from sora.jobs.item_guard import PROBE_PAUSES, ObjectAccess, StoreOutage
 from sora.jobs.worker import ALL_WORK, BackgroundWorker
-from tests.blocking_store import BlockingStore
-from tests.memory_objects import MemoryObjects
+from tests.support.blocking_store import BlockingStore
+from tests.support.memory_objects import MemoryObjects
 
 REFUSED = ObjectStoreUnavailable("403")
 

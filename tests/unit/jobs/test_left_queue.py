@@ -13,8 +13,8 @@ from sora import aio
 from sora.core.errors import Corrupt, DatabaseUnavailable
 from sora.jobs.left_queue import LeftQueueMover
 from sora.storage.interfaces.outbox import DsnOptions, OutgoingMessage, OutgoingReason
-from tests.blocking_store import BlockingStore
-from tests.memory_objects import MemoryObjects
+from tests.support.blocking_store import BlockingStore
+from tests.support.memory_objects import MemoryObjects
 
 NOW: Final = 1_800_000_000.0
 RELEASED_ENTRY: Final = {

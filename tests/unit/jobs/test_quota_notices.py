@@ -16,9 +16,9 @@ from sora.core.quota import QuotaLimits
 from sora.jobs.quota_notices import QuotaNotifier, write_quota_notice
 from sora.mail.storing.append import Appender
 from sora.storage.interfaces.model import NewMailbox
-from tests.blocking_store import BlockingStore
 from tests.contract.mail import message, new_message
-from tests.memory_objects import MemoryObjects
+from tests.support.blocking_store import BlockingStore
+from tests.support.memory_objects import MemoryObjects
 
 
 class QuotaNotifierTests(unittest.SynchronousTestCase):

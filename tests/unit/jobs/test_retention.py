@@ -8,8 +8,8 @@ from sora.core.errors import Busy
 from sora.core.ids import MailboxId
 from sora.jobs.retention import DayKeeper, Expirer
 from sora.storage.postgres.mail.retention import ExpiryResult, MessageAgeLimits
-from tests.blocking_store import BlockingStore
-from tests.memory_objects import MemoryObjects
+from tests.support.blocking_store import BlockingStore
+from tests.support.memory_objects import MemoryObjects
 
 AGES = MessageAgeLimits(86_400.0)
 

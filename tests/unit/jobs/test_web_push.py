@@ -15,8 +15,8 @@ from sora.protocols.jmap.web_push import PAYLOAD_MAX
 from sora.relay.push_service import PushFailed, PushSubscriptionGone
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.interfaces.push_subscriptions import PushSubscription, SubscriptionOwner
-from tests.blocking_store import BlockingStore
 from tests.contract.push_subscriptions import SUBSCRIPTION
+from tests.support.blocking_store import BlockingStore
 
 
 class FakePushClient:

@@ -10,10 +10,10 @@ from sora.core.ids import MailboxId
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.mail.selected.mailbox_state_cache import MailboxStateCache
 from sora.storage.interfaces.model import Actor, MailboxRow
-from tests.blocking_store import BlockingStore
 from tests.contract.mail import new_message
-from tests.memory_objects import MemoryObjects
-from tests.uncached_reader import UncachedBodyReader
+from tests.support.blocking_store import BlockingStore
+from tests.support.memory_objects import MemoryObjects
+from tests.support.uncached_reader import UncachedBodyReader
 
 
 class RecordingProxy:

@@ -10,8 +10,8 @@ from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.interfaces.outbox import OutgoingReason
 from sora.storage.interfaces.vacations import VacationRow
-from tests.unit.mail.delivery.test_forwarding import BOB, EVE, INFO, TEAM, ForwardingCase
-from tests.unit.mail.filtering.test_filing import ANN
+from tests.unit.mail.delivery.forwarding_case import BOB, EVE, INFO, TEAM, ForwardingCase
+from tests.unit.mail.filtering.filing_case import ANN
 
 
 class LeaverMailTests(ForwardingCase):

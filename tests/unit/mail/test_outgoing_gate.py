@@ -16,7 +16,7 @@ from sora.mail.passed_on import SUPPLIED_MARK
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.carrier import CarrierAccepted, CarrierPostponed, CarrierRefused, OutgoingLetter
 from sora.storage.interfaces.outbox import TRAINING_REASONS, OutboxState, OutgoingReason
-from tests.unit.jobs.test_outgoing_mail import RelayTestCase
+from tests.unit.jobs.relay_case import RelayTestCase
 
 OWN = b"From: a@example.org\r\n\r\nText\r\n"
 OF_ACCOUNTS = [reason for reason in OutgoingReason if reason not in (*TRAINING_REASONS, OutgoingReason.REPORT)]

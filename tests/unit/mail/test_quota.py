@@ -8,7 +8,7 @@ from sora.core.ids import AccountId
 from sora.core.quota import QuotaFillChange, QuotaLimits
 from sora.mail.quota import QuotaUseCases, QuotaWatch, make_root_name
 from sora.storage.interfaces.model import NewMailbox
-from tests.blocking_store import BlockingStore
+from tests.support.blocking_store import BlockingStore
 
 ANN, BOB, EVE = "ann@example.org", "bob@example.org", "eve@example.net"
 

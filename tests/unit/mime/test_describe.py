@@ -11,8 +11,8 @@ from sora.core.text import fold_text
 from sora.mime import describe
 from sora.mime.text import unescape
 from tests.faults.octets import USUAL
-from tests.needs import require
 from tests.property.odd_mail import corpus
+from tests.support.needs import require
 
 HEADER = b"From: a@example.org\r\nSubject: x\r\n"
 PIECES = (

@@ -11,7 +11,7 @@ from sora.mime.description import BodyDescription
 from sora.mime.parse import parse_message
 from sora.mime.structure import STRUCTURE_MAX
 from tests.cost.work import IS_BENCHMARK, limit_work
-from tests.long import long_test
+from tests.support.long import long_test
 from tests.unit.mime.grammar import check_body, check_envelope
 
 MIXED = b"Content-Type: multipart/mixed; boundary=b\r\n\r\n"

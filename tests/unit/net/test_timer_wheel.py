@@ -6,21 +6,8 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.net.timer_wheel import TimerWheel
-from tests.metric_values import read_metric
-
-
-class Member:
-    def __init__(self, wheel: TimerWheel, deadline: float) -> None:
-        self.wheel = wheel
-        self.expires_at = deadline
-        self.watched_at: int | None = None
-        self.expired: list[float] = []
-        self.again = 0.0
-
-    def handle_deadline(self) -> None:
-        self.expired.append(self.wheel.now())
-        if self.again:
-            self.expires_at = self.wheel.now() + self.again
+from tests.support.metric_values import read_metric
+from tests.unit.net.wheel_member import Member
 
 
 class WheelTests(SynchronousTestCase):

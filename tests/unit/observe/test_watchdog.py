@@ -11,7 +11,7 @@ from sora import aio
 from sora.net import lean_reactor
 from sora.observe.log import log_settings
 from sora.observe.watchdog import LOG_INTERVAL, WARN_LIMIT, ReactorWatchdog, _WatchedPoller
-from tests.metric_values import read_metric
+from tests.support.metric_values import read_metric
 
 LIMIT = 0.05
 

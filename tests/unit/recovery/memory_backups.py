@@ -17,8 +17,8 @@ from sora.recovery.backup.repository import BackupRepository
 from sora.recovery.database import BackupHistory, DatabaseFacts
 from sora.storage.packs import PackMember, encode_pack, make_pack_key
 from sora.storage.postgres.connection.settings import DatabaseSettings
-from tests.inline_threads import InlineThreads
-from tests.memory_objects import MemoryObjects
+from tests.support.inline_threads import InlineThreads
+from tests.support.memory_objects import MemoryObjects
 
 T = TypeVar("T")
 KEY = bytes(range(32))

@@ -1,11 +1,10 @@
 """Tests of restoring one account from a backup: missing data is added and nothing else changes."""
 
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable
 from datetime import UTC, datetime
 from typing import Any, TypeVar
-from uuid import UUID
 
-from twisted.internet.defer import Deferred, fail, succeed
+from twisted.internet.defer import fail
 from twisted.trial import unittest
 
 from sora import aio
@@ -18,7 +17,7 @@ from sora.core.password_marker import UNKNOWN_STAMP, make_marker
 from sora.core.rights import RightsEdit, parse_rights
 from sora.mail.filtering.compiled_scripts import NAME_MAX, validate_script_name
 from sora.mail.mailbox.mailbox_rules import find_or_create_mailbox
-from sora.mail.storing.append import Appender, DescribedBody, describe_body
+from sora.mail.storing.append import Appender
 from sora.recovery.errors import BackupFailed
 from sora.recovery.restore.account_restore import AccountRestore
 from sora.recovery.restore.mail_restore import AccountRestoreResult
@@ -28,38 +27,14 @@ from sora.storage.interfaces.credentials import NewCredential
 from sora.storage.interfaces.grants import parse_identifier
 from sora.storage.interfaces.mail_store import BodyReader, MailStore
 from sora.storage.interfaces.masters import NewMaster
-from sora.storage.interfaces.model import Actor, FetchWant, MailboxRow, NewMailbox
+from sora.storage.interfaces.model import FetchWant, MailboxRow, NewMailbox
 from sora.storage.interfaces.second_factors import FactorKind, NewFactor
-from tests.blocking_store import BlockingStore
 from tests.contract.mail import message, new_message
-from tests.inline_threads import InlineThreads
-from tests.memory_objects import MemoryObjects
-from tests.uncached_reader import UncachedBodyReader
+from tests.support.inline_threads import InlineThreads
 from tests.unit.auth.issuer import LINK
+from tests.unit.recovery.sample_accounts import ACTOR, ANN, BOB, DATE, HASH, describe, make_empty_store, make_id
 
 T = TypeVar("T")
-ANN, BOB = "ann@example.org", "bob@example.org"
-HASH = "{BLF-CRYPT}$2b$04$abcdefghijklmnopqrstuv"
-DATE = datetime(2026, 2, 3, 4, 5, 6, tzinfo=UTC)
-ACTOR = Actor(None, "", "test", "")
-
-
-def describe(messages: Sequence[bytes]) -> "Deferred[list[DescribedBody]]":
-    """Parse messages as another process would."""
-    return succeed([describe_body(raw) for raw in messages])
-
-
-def make_id(number: int) -> str:
-    """Return a permanent id, by which an account is the same in the backup and in the live store."""
-    return str(UUID(int=number))
-
-
-def make_empty_store(clock: Any, database: str = "main") -> tuple[MailStore, BodyReader]:
-    """Return an empty store and a reader of its bodies."""
-    store = BlockingStore(clock, database=database)
-    # The databases of tests are copies of one template, but each real one has a key of its own.
-    store.accounts.read_salt_key = lambda: succeed(database.encode())
-    return store, UncachedBodyReader(store.bodies, MemoryObjects(clock))
 
 
 class AccountRestoreTests(unittest.SynchronousTestCase):

@@ -16,7 +16,7 @@ from sora.recovery.backup.disks import PlaceDistance
 from sora.recovery.backup.loss_estimate import LossEstimate, estimate_loss, make_backup_setup, update_backup_lag
 from sora.storage.interfaces.backups import BackupRecord, BackupRisk, FollowingProgress
 from sora.storage.interfaces.journal import JournalRecord
-from tests.blocking_store import BlockingStore
+from tests.support.blocking_store import BlockingStore
 
 NOW = datetime(2026, 5, 1, 12, tzinfo=UTC)
 BUCKET, DIRECTORY = "s3://backups/mail", "/mnt/backup/sora"

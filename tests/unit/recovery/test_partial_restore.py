@@ -14,10 +14,10 @@ from sora.recovery.restore import mailbox_pairs
 from sora.recovery.restore.account_restore import AccountRestore, AccountWishes
 from sora.recovery.restore.mail_restore import AccountRestoreResult, MailboxOutcome
 from sora.storage.interfaces.model import FlagChange, MailboxRow, NewMailbox
-from tests.blocking_store import BlockingStore
 from tests.contract.mail import message, new_message
-from tests.inline_threads import InlineThreads
-from tests.unit.recovery.test_account_restore import ACTOR, ANN, DATE, HASH, describe, make_empty_store, make_id
+from tests.support.blocking_store import BlockingStore
+from tests.support.inline_threads import InlineThreads
+from tests.unit.recovery.sample_accounts import ACTOR, ANN, DATE, HASH, describe, make_empty_store, make_id
 
 T = TypeVar("T")
 MAIL = {

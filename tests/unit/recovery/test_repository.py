@@ -11,8 +11,8 @@ from twisted.trial import unittest
 from sora import aio
 from sora.recovery.backup.repository import CHUNK_MAX, Backup, BackupRepository, read_chunk
 from sora.recovery.errors import BackupFailed
-from tests.inline_threads import InlineThreads
-from tests.memory_objects import MemoryObjects
+from tests.support.inline_threads import InlineThreads
+from tests.support.memory_objects import MemoryObjects
 
 T = TypeVar("T")
 KEY = bytes(range(32))

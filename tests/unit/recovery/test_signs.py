@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from sora.core.errors import ObjectsRemain
 from sora.recovery.journal.signs import SignOfLife, WriterSigns
-from tests.memory_objects import MemoryObjects
+from tests.support.memory_objects import MemoryObjects
 
 NEWEST = 64_000
 

@@ -22,8 +22,8 @@ from sora.net.timer_wheel import TimerWheel
 from sora.protocols.sasl import passwords
 from sora.servers.managesieve import ManageSieveFactory, ManageSieveProtocol, ManageSieveServices
 from sora.storage.interfaces.model import NewMailbox
-from tests.blocking_store import BlockingStore
-from tests.unit.auth.test_login import COST, FakeHashing
+from tests.support.blocking_store import BlockingStore
+from tests.unit.auth.login_case import COST, FakeHashing
 
 USER, PASSWORD = "user@example.org", "geheim"
 PLAIN = b64encode(f"\0{USER}\0{PASSWORD}".encode())

@@ -18,7 +18,7 @@ from sora.storage.interfaces.objects import PackStore
 from sora.storage.packing import PackingObjectStore
 from sora.storage.packs import PackMember, make_pack_key
 from sora.storage.seal import KeylessObjectStore, KeyRing, SealedObjectStore, open_sealed_object
-from tests.memory_objects import MemoryObjects
+from tests.support.memory_objects import MemoryObjects
 
 RING: Final = KeyRing([b"k" * 32])
 BODY: Final = os.urandom(FRAME_CONTENT) + b64encode(os.urandom(200_000)) + b"some words\r\n" * 9_000

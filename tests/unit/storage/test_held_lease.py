@@ -10,7 +10,7 @@ from sora import aio
 from sora.core.errors import DatabaseUnavailable
 from sora.storage.held_lease import RELEASE_TIMEOUT, hold_lease
 from sora.storage.interfaces.leases import LeaseLost
-from tests.blocking_store import BlockingStore
+from tests.support.blocking_store import BlockingStore
 
 
 class HeldLeaseTests(unittest.SynchronousTestCase):

@@ -9,9 +9,9 @@ from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.packing import PackingObjectStore
 from sora.storage.packs import PackMember
 from sora.storage.seal import SealedObjectStore
-from tests import old_labels
-from tests.memory_objects import MemoryObjects
-from tests.old_labels import LABEL, NAME, PACK_KEY, PACKED_KEYS
+from tests.support import old_labels
+from tests.support.memory_objects import MemoryObjects
+from tests.support.old_labels import LABEL, NAME, PACK_KEY, PACKED_KEYS
 
 
 class OldLabelsTests(unittest.TestCase):

@@ -3,7 +3,7 @@
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.blocking_store import BlockingStore
+from tests.support.blocking_store import BlockingStore
 
 TABLES_WITHOUT_IDENTITY = """
 SELECT relname::text FROM pg_class AS c

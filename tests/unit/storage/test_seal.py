@@ -17,7 +17,7 @@ from sora.storage.seal import (
     open_sealed_object,
     seal_object,
 )
-from tests.memory_objects import MemoryObjects
+from tests.support.memory_objects import MemoryObjects
 
 OLD, NEW = b"o" * 32, b"n" * 32
 SIZES = (0, 1, CHUNK - 1, CHUNK, CHUNK + 1, 3 * CHUNK, 3 * CHUNK + 17)

@@ -16,7 +16,7 @@ from sora.storage import word_index
 from sora.storage.packed_search import make_reader_test
 from sora.storage.text_packs import BodyTexts, TextSection, TextTable, compress_section, encode_fields
 from sora.storage.word_index import PackToIndex, WordIndex, build_word_index
-from tests.long import long_test
+from tests.support.long import long_test
 
 BODY = (SearchField.BODY,)
 PIECES = (

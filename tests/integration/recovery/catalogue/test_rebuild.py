@@ -31,7 +31,7 @@ from sora.storage.seal import SealingKeyMissing
 from tests.integration.database import DatabaseTests
 from tests.integration.recovery.catalogue.contents import describe_accounts
 from tests.integration.recovery.catalogue.saved_bucket import DATABASE, EXPECTED, SavedBucket
-from tests.long import long_test
+from tests.support.long import long_test
 
 ANNA, BOB, DESK, OLGA, PAT, SALES, SUE, TEAM = (
     f"{name}@example.org" for name in ("anna", "bob", "desk", "olga", "pat", "sales", "sue", "team")

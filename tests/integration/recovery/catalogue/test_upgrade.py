@@ -9,7 +9,7 @@ from sora.recovery.states import DatabaseState
 from tests.integration.recovery.catalogue.contents import describe_accounts
 from tests.integration.recovery.catalogue.saved_bucket import DATABASE, EXPECTED, SavedBucket
 from tests.integration.recovery.installation import BOB, SEALING_KEY, InstallationCase
-from tests.long import long_test
+from tests.support.long import long_test
 
 OLGA = "olga@example.org"
 LOSE_LATER_MAIL = """

@@ -24,8 +24,8 @@ from sora.host.setup import host, postfix, sender_rewriting, spam_filter, unit
 from sora.recovery.backup.repository import BackupRepository
 from sora.recovery.errors import BackupFailed
 from sora.storage.disk.root_access import FileOwner
-from tests.inline_threads import InlineThreads
-from tests.memory_objects import MemoryObjects
+from tests.support.inline_threads import InlineThreads
+from tests.support.memory_objects import MemoryObjects
 
 POSTFIX = '[servers.lmtp]\naddr = "unix:/var/spool/postfix/sora/lmtp"\n'
 STATE = '[embedded]\nstate = "/var/lib/sora"\n'

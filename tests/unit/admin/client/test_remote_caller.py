@@ -1,100 +1,18 @@
-"""Tests that `sora-admin` behaves the same through the HTTP API as with direct database access."""
+"""Tests of what is special when `sora-admin` works through the HTTP API."""
 
 import json
-import os
 from types import SimpleNamespace
 from typing import Any
 
 import attrs
-from twisted.internet.error import ConnectionDone
-from twisted.python.failure import Failure
 
 from sora.admin.client import patient_caller
 from sora.admin.client.remote_caller import RemoteOperationCaller
 from sora.administration.caller import EnabledFeatures
-from sora.app.wiring.state_directory import NothingKept
-from sora.auth.networks import LOOPBACK
 from sora.core.errors import StoreInterrupted
 from sora.recovery.storage_check import StorageCheck
-from sora.servers.admin_api.calls import WRONG_KEY_DELAY
-from sora.servers.http.connection_limits import HttpConnectionLimits
-from sora.servers.http.server import ApiFactory
-from tests.long import long_test
-from tests.unit.admin.commands import test_accounts, test_credentials, test_recovery, test_relay, test_sieve
-from tests.unit.admin.test_cli import USER, CliTestCase
+from tests.unit.admin.client.caller_cases import RemoteCliTestCase
 from tests.unit.servers.admin_api import api_case
-
-REMOTE_CONFIG = f'\n[admin_cli]\naddr = "http://127.0.0.1:1"\napi_key = "{api_case.KEY}"\n'
-
-
-class RemoteCliTestCase(CliTestCase):
-    """Sends every command to an HTTP API server over an in-memory transport."""
-
-    def setUp(self) -> None:
-        super().setUp()
-        self.config.write_text(self.config.read_text() + REMOTE_CONFIG)
-        self.patch(os, "environ", {**os.environ, "SORA_CONFIG": str(self.config)})
-        self.api = api_case.ApiTestCase()
-        self.api.serve_store(self.storage.store)
-        self.serve()
-        self.asked: list[str] = []
-        self.patch(RemoteOperationCaller, "_send_once", self._send_request)
-
-    def serve(self) -> None:
-        """Have the API use the store of this test."""
-        self.api.clock, self.api.store = self.clock, self.storage.store
-        self.api.services = self.api.make_services()
-        self.api.factory = ApiFactory(
-            self.api.make_calls(), reactor=self.clock, connection_limits=HttpConnectionLimits(LOOPBACK, 50)
-        )
-
-    def _send_request(self, method: str, path: str, body: bytes, headers: dict[str, str]) -> tuple[int, bytes]:
-        self.asked.append(f"{method} {path}")
-        self.serve()
-        protocol, transport = self.api.connect()
-        protocol.dataReceived(self.api.request(method, path, body, key=None, headers=headers))
-        if not transport.value():
-            # The answer to a wrong key is delayed.
-            self.clock.advance(WRONG_KEY_DELAY)
-        [answer] = api_case.parse_responses(bytes(transport.value()))
-        protocol.connectionLost(Failure(ConnectionDone()))  # type: ignore[no-untyped-call]
-        return answer.status, answer.body
-
-    async def _open(self, configuration: Any, _: Any) -> Any:
-        raise NothingKept(["no server has kept anything here"])
-
-
-@long_test
-class AddressTests(test_accounts.AddressTests, RemoteCliTestCase):
-    """Address commands through the HTTP API."""
-
-
-class PasswordTests(test_accounts.PasswordTests, RemoteCliTestCase):
-    """Password commands through the HTTP API."""
-
-
-class SieveTests(test_sieve.SieveTests, RemoteCliTestCase):
-    """Sieve commands through the HTTP API."""
-
-
-@long_test
-class RelayTests(test_relay.RelayTests, RemoteCliTestCase):
-    """Relay commands through the HTTP API."""
-
-
-@long_test
-class RecoveryTests(test_recovery.RecoveryTests, RemoteCliTestCase):
-    """Recovery commands through the HTTP API."""
-
-
-class CredentialsTests(test_credentials.CredentialsTests, RemoteCliTestCase):
-    """App password commands through the HTTP API."""
-
-    def test_adding_more_app_passwords_than_the_account_limit_is_refused(self) -> None:
-        """The server's limit applies."""
-        for number in range(9):
-            self.run_ok("credentials", "add", USER, "--name", f"phone {number}")
-        self.assertIn("at most 10", self.refused("credentials", "add", USER, "--name", "one more"))
 
 
 class ClusterTests(RemoteCliTestCase):

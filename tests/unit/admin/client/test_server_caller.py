@@ -1,89 +1,17 @@
-"""Tests that `sora-admin` behaves the same through the control socket as with direct database access."""
+"""Tests of when `sora-admin` works through the control socket."""
 
-import json
 from pathlib import Path
 from typing import Any
 
-from click.testing import CliRunner, Result
-from twisted.internet.defer import Deferred
-
 from sora import __version__
-from sora.admin import invocation
-from sora.admin.cli import main
 from sora.admin.client import server_caller
 from sora.app.control.client import ControlRequestRefused, ServerNotRunning
 from sora.app.control_requests import require_same_server
-from sora.app.wiring.operation_requests import OperationRequests
 from sora.config.location import compute_digest
 from sora.config.model import Configuration
 from sora.core.process_requests import BEGIN_COMMAND, ProcessRequest
-from tests.long import long_test
-from tests.unit.admin.commands import test_accounts, test_audit, test_credentials, test_recovery, test_relay, test_sieve
-from tests.unit.admin.test_cli import USER, CliTestCase
-from tests.unit.servers.admin_api import api_case
-
-
-class RunningServerTestCase(CliTestCase):
-    """A server that has read the configuration of the commands; requests pass through JSON."""
-
-    def setUp(self) -> None:
-        super().setUp()
-        self.api = api_case.ApiTestCase()
-        self.api.serve_store(self.storage.store)
-        self.requests: list[str] = []
-        self.opener = self._open
-        self.patch(invocation, "open_configured", self.opener)
-        self.patch(server_caller, "send_control_request", self.send)
-
-    def send(self, _: Path, kind: ProcessRequest[Any, Any], details: Any, *, timeout: float | None = None) -> list[Any]:
-        request = json.loads(json.dumps(kind.make_message(details)))
-        self.requests.append(request.get("operation", kind.name))
-        self.api.clock, self.api.store = self.clock, self.storage.store
-        try:
-            if kind is BEGIN_COMMAND:
-                require_same_server(request, Configuration(digest=request["configuration"]))
-            running = Deferred.fromCoroutine(OperationRequests(self.api.make_services()).run(request))
-            return [json.loads(json.dumps(self.successResultOf(running)))]
-        except ValueError as error:
-            raise ControlRequestRefused(str(error)) from None
-
-    def admin(self, *arguments: str, stdin: str | bytes | None = None) -> Result:
-        called = invocation.Invocation(open_storage=self.opener, run=self._run_now)
-        return CliRunner().invoke(main, list(arguments), input=stdin, obj=called)
-
-
-@long_test
-class AddressTests(test_accounts.AddressTests, RunningServerTestCase):
-    """Addresses, by way of the server."""
-
-
-@long_test
-class SieveTests(test_sieve.SieveTests, RunningServerTestCase):
-    """Filter scripts, by way of the server."""
-
-
-class RelayTests(test_relay.RelayTests, RunningServerTestCase):
-    """Outgoing mail, by way of the server."""
-
-
-@long_test
-class RecoveryTests(test_recovery.RecoveryTests, RunningServerTestCase):
-    """Deleted mail, by way of the server."""
-
-
-@long_test
-class CredentialsTests(test_credentials.CredentialsTests, RunningServerTestCase):
-    """Passwords of programs, by way of the server."""
-
-    def test_adding_more_app_passwords_than_the_account_limit_is_refused(self) -> None:
-        """The server has a limit of its own."""
-        for number in range(9):
-            self.run_ok("credentials", "add", USER, "--name", f"phone {number}")
-        self.assertIn("at most 10", self.refused("credentials", "add", USER, "--name", "one more"))
-
-
-class AuditTests(test_audit.AuditTests, RunningServerTestCase):
-    """The audit trail, by way of the server."""
+from tests.unit.admin.cli_case import USER
+from tests.unit.admin.client.caller_cases import RunningServerTestCase
 
 
 class ServerChoiceTests(RunningServerTestCase):

@@ -1,6 +1,6 @@
 """Tests of `sora-admin accounts leave`, and of what other commands say about leavers and lost devices."""
 
-from tests.unit.admin.test_cli import USER, CliTestCase
+from tests.unit.admin.cli_case import USER, CliTestCase
 
 OTHER, GONE, LIST = "other@example.com", "gone@example.com", "list@example.com"
 

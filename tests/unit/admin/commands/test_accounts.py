@@ -7,8 +7,10 @@ from sora.core.quota import QuotaLimits
 from sora.host.setup import host
 from sora.host.setup.postfix_domains import OWN_TRANSPORT
 from sora.protocols.sasl.passwords import hash_password, verify_password
-from tests.blocking_store import BlockingStore
-from tests.unit.admin.test_cli import USER, CliTestCase
+from tests.support.blocking_store import BlockingStore
+from tests.support.long import long_test
+from tests.unit.admin.cli_case import USER, CliTestCase
+from tests.unit.admin.client.caller_cases import RemoteCliTestCase, RunningServerTestCase
 
 OTHER = "other@example.com"
 
@@ -387,3 +389,17 @@ class RightsTests(CliTestCase):
         self.run_ok("shared", "create", "--domain", "example.com", "--mailbox", "Shared/Shared/Old")
         place = ("--domain", "example.com", "--mailbox", "Shared/Old")
         self.assertEqual(self.run_ok("shared", "delete", *place, "--yes"), "deleted Shared/Old of example.com\n")
+
+
+@long_test
+class RemoteAddressTests(AddressTests, RemoteCliTestCase):
+    """Address commands through the HTTP API."""
+
+
+class RemotePasswordTests(PasswordTests, RemoteCliTestCase):
+    """Password commands through the HTTP API."""
+
+
+@long_test
+class RunningServerAddressTests(AddressTests, RunningServerTestCase):
+    """Addresses, by way of the server."""

@@ -1,6 +1,6 @@
 """Tests of `sora-admin administrators`."""
 
-from tests.unit.admin.test_cli import CliTestCase
+from tests.unit.admin.cli_case import CliTestCase
 
 
 class AdministratorCommandTests(CliTestCase):

@@ -4,7 +4,7 @@ import json
 
 from sora.auth.api_key import hash_key
 from sora.storage.interfaces.api_keys import ApiKeyAccess
-from tests.unit.admin.test_cli import CliTestCase
+from tests.unit.admin.cli_case import CliTestCase
 
 
 class ApiKeysTests(CliTestCase):

@@ -10,7 +10,8 @@ from typing import Any
 from sora.admin.command_audit import find_caller
 from sora.storage.interfaces.audit_trail import AuditEvent
 from sora.storage.interfaces.deliveries import Delivery, DeliveryFate
-from tests.unit.admin.test_cli import USER, CliTestCase
+from tests.unit.admin.cli_case import USER, CliTestCase
+from tests.unit.admin.client.caller_cases import RunningServerTestCase
 
 AT = datetime(1970, 1, 11, 12, tzinfo=UTC)
 
@@ -111,3 +112,7 @@ class AuditTests(CliTestCase):
         self.assertEqual((fields["outcome"], fields["now"], fields["removed"]), ("refused", [], None))
         self.command("messages", "trace", "--queue-id", "x", code=1)
         self.command("messages", "trace", code=2)
+
+
+class RunningServerAuditTests(AuditTests, RunningServerTestCase):
+    """The audit trail, by way of the server."""

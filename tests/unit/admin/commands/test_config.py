@@ -10,8 +10,8 @@ from twisted.internet.defer import fail
 from sora.core.errors import ObjectStoreUnavailable
 from sora.net.tls import ensure_self_signed
 from sora.storage.postgres.connection import trust
-from tests.memory_objects import MemoryObjects
-from tests.unit.admin.test_cli import CliTestCase
+from tests.support.memory_objects import MemoryObjects
+from tests.unit.admin.cli_case import CliTestCase
 from tests.unit.net.authorities import LEAF, MIDDLE
 
 

@@ -1,7 +1,7 @@
 """Tests of `sora-admin connections`."""
 
 from sora.core.events import SignInsEnded
-from tests.unit.admin.test_cli import USER, CliTestCase
+from tests.unit.admin.cli_case import USER, CliTestCase
 
 
 class KickTests(CliTestCase):

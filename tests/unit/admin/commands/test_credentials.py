@@ -6,7 +6,9 @@ from datetime import UTC, datetime, timedelta
 from sora.protocols.sasl.passwords import verify_password
 from sora.storage.interfaces.accounts import StoredCredentialHash
 from sora.storage.interfaces.masters import MasterUse
-from tests.unit.admin.test_cli import USER, CliTestCase
+from tests.support.long import long_test
+from tests.unit.admin.cli_case import USER, CliTestCase
+from tests.unit.admin.client.caller_cases import RemoteCliTestCase, RunningServerTestCase
 
 
 class CredentialsTests(CliTestCase):
@@ -135,3 +137,24 @@ class MastersTests(CliTestCase):
         self.assertIn("from this host", first)
         [only] = self.run_ok("masters", "uses", "--name", "admin", "--json").splitlines()
         self.assertEqual(json.loads(only)["use"]["master"], "admin")
+
+
+class RemoteCredentialsTests(CredentialsTests, RemoteCliTestCase):
+    """App password commands through the HTTP API."""
+
+    def test_adding_more_app_passwords_than_the_account_limit_is_refused(self) -> None:
+        """The server's limit applies."""
+        for number in range(9):
+            self.run_ok("credentials", "add", USER, "--name", f"phone {number}")
+        self.assertIn("at most 10", self.refused("credentials", "add", USER, "--name", "one more"))
+
+
+@long_test
+class RunningServerCredentialsTests(CredentialsTests, RunningServerTestCase):
+    """Passwords of programs, by way of the server."""
+
+    def test_adding_more_app_passwords_than_the_account_limit_is_refused(self) -> None:
+        """The server has a limit of its own."""
+        for number in range(9):
+            self.run_ok("credentials", "add", USER, "--name", f"phone {number}")
+        self.assertIn("at most 10", self.refused("credentials", "add", USER, "--name", "one more"))

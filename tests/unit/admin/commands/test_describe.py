@@ -6,7 +6,7 @@ from sora.core.ids import BodyId
 from sora.mime.description import VERSION
 from sora.storage.interfaces.model import NewMailbox
 from tests.contract.mail import new_body, new_message
-from tests.unit.admin.test_cli import CliTestCase
+from tests.unit.admin.cli_case import CliTestCase
 
 
 class DescribeTests(CliTestCase):

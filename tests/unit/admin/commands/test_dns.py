@@ -1,6 +1,6 @@
 """`sora-admin dns`: records as a zone file has them."""
 
-from tests.unit.admin.test_cli import CliTestCase
+from tests.unit.admin.cli_case import CliTestCase
 
 TEXT = """
 [process]

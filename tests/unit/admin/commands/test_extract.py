@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from twisted.internet.defer import succeed
 
 from sora.admin.commands import extract
-from tests.unit.admin.test_cli import CliTestCase
+from tests.unit.admin.cli_case import CliTestCase
 
 
 class ExtractCommandTests(CliTestCase):

@@ -9,7 +9,7 @@ from cryptography import x509
 
 from sora.admin.commands import health
 from sora.net.tls import write_self_signed
-from tests.unit.admin.test_cli import CONFIG, CliTestCase
+from tests.unit.admin.cli_case import CONFIG, CliTestCase
 
 
 class HealthCommandTests(CliTestCase):

@@ -2,7 +2,7 @@
 
 import json
 
-from tests.unit.admin.test_cli import CliTestCase
+from tests.unit.admin.cli_case import CliTestCase
 
 IMPORTED = ("ann@shop.example", "bob@shop.example", "cy@shop.example", "di@other.example")
 

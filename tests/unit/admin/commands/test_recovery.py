@@ -6,7 +6,9 @@ from sora.core.flags import DELETED
 from sora.core.ids import MailboxId
 from sora.storage.interfaces.model import Actor, NewMailbox
 from tests.contract.mail import message, new_message
-from tests.unit.admin.test_cli import USER, CliTestCase
+from tests.support.long import long_test
+from tests.unit.admin.cli_case import USER, CliTestCase
+from tests.unit.admin.client.caller_cases import RemoteCliTestCase, RunningServerTestCase
 
 BY = Actor(None, "user@example.com", "imap", "s1")
 
@@ -143,3 +145,13 @@ class RecoveryTests(CliTestCase):
         self.assertIn("deleted:    1970-01-11T00:00:00+00:00", self.command("accounts", "show", "--email", USER)[0])
         self.assertEqual(self.command("accounts", "restore", "--email", USER)[0], f"restored {USER}\n")
         self.assertEqual(self.command("accounts", "list", "--status", "deleted")[0], "")
+
+
+@long_test
+class RemoteRecoveryTests(RecoveryTests, RemoteCliTestCase):
+    """Recovery commands through the HTTP API."""
+
+
+@long_test
+class RunningServerRecoveryTests(RecoveryTests, RunningServerTestCase):
+    """Deleted mail, by way of the server."""

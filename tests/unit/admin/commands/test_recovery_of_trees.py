@@ -9,7 +9,7 @@ from sora.mail.mailbox.mailbox_rules import find_or_create_mailbox
 from sora.mail.mailbox.recovery import MailRecovery, RestoredPart
 from sora.storage.interfaces.model import Actor, MailboxRow, NewMailbox
 from tests.contract.mail import message, new_message
-from tests.unit.admin.test_cli import USER, CliTestCase
+from tests.unit.admin.cli_case import USER, CliTestCase
 
 BY = Actor(None, USER, "imap", "s1")
 DAY = 86_400

@@ -6,7 +6,9 @@ from click import testing
 
 from tests.contract.mail import message, new_body
 from tests.contract.outbox import outgoing
-from tests.unit.admin.test_cli import CliTestCase
+from tests.support.long import long_test
+from tests.unit.admin.cli_case import CliTestCase
+from tests.unit.admin.client.caller_cases import RemoteCliTestCase, RunningServerTestCase
 
 
 class RelayTests(CliTestCase):
@@ -65,3 +67,12 @@ class RelayTests(CliTestCase):
             self.assertEqual(result.exit_code, 1, command)
             self.assertIn("there is no message 9 in the queue", result.stderr)
         self.assertEqual(len(self.relay("list").splitlines()), 2)
+
+
+@long_test
+class RemoteRelayTests(RelayTests, RemoteCliTestCase):
+    """Relay commands through the HTTP API."""
+
+
+class RunningServerRelayTests(RelayTests, RunningServerTestCase):
+    """Outgoing mail, by way of the server."""

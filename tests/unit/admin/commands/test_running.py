@@ -8,7 +8,7 @@ from sora.admin.client import local_caller
 from sora.core.errors import BodyUnavailable
 from sora.core.process_requests import ProcessRequest
 from tests.contract.mail import message, new_body, new_message
-from tests.unit.admin.test_cli import USER, CliTestCase
+from tests.unit.admin.cli_case import USER, CliTestCase
 
 CACHE = {"process": 7, "objects": 3, "octets": 600, "capacity": 1_000, "hits": 3, "misses": 1, "uptime": 3_700.0}
 

@@ -8,7 +8,7 @@ from twisted.internet.defer import maybeDeferred
 from sora import aio
 from sora.mail.storing.append import Appender
 from tests.contract.mail import message
-from tests.unit.admin.test_cli import USER, CliTestCase
+from tests.unit.admin.cli_case import USER, CliTestCase
 
 
 class StoredMailTestCase(CliTestCase):

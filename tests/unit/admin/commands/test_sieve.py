@@ -2,7 +2,9 @@
 
 import json
 
-from tests.unit.admin.test_cli import USER, CliTestCase
+from tests.support.long import long_test
+from tests.unit.admin.cli_case import USER, CliTestCase
+from tests.unit.admin.client.caller_cases import RemoteCliTestCase, RunningServerTestCase
 
 
 class SieveTests(CliTestCase):
@@ -68,3 +70,12 @@ class SieveTests(CliTestCase):
         self.successResultOf(self.storage.store.scripts.save_failure(account, "main", "line 7: no"))
         self.assertIn("main: line 7: no", self.sieve("log"))
         self.assertIn("failed at", self.sieve("list"))
+
+
+class RemoteSieveTests(SieveTests, RemoteCliTestCase):
+    """Sieve commands through the HTTP API."""
+
+
+@long_test
+class RunningServerSieveTests(SieveTests, RunningServerTestCase):
+    """Filter scripts, by way of the server."""

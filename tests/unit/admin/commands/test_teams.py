@@ -2,7 +2,7 @@
 
 from click.testing import Result
 
-from tests.unit.admin.test_cli import CONFIG, CliTestCase
+from tests.unit.admin.cli_case import CONFIG, CliTestCase
 
 TEAM, ANN, BOB, GROUP = "support@example.org", "ann@example.org", "bob@example.org", "$sales@example.org"
 

@@ -5,7 +5,7 @@ import time
 from pathlib import Path
 
 from sora.storage.interfaces.certificates import CertificateRow
-from tests.unit.admin.test_cli import CliTestCase
+from tests.unit.admin.cli_case import CliTestCase
 from tests.unit.net.authorities import LEAF, MIDDLE, UNRELATED
 
 HOST = "mail.example.org"

@@ -10,7 +10,7 @@ from sora.admin import parameters
 from sora.admin.doctor import examination
 from sora.core.errors import Temporary
 from sora.host.checks.examined_service import DoctorFinding, ExaminedService, make_error, make_warning
-from tests.unit.admin.test_cli import CliTestCase
+from tests.unit.admin.cli_case import CliTestCase
 
 ALL_CHECKS = examination.CHECKS
 

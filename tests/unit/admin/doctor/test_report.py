@@ -20,7 +20,7 @@ from sora.host.setup import host
 from sora.host.setup.root_alias import DEFAULT_ALIASES, set_root_recipient
 from sora.storage.interfaces.carrier import OutgoingLetter
 from sora.storage.interfaces.schema import SchemaStatus
-from tests.unit.admin.test_cli import CONFIG, CliTestCase
+from tests.unit.admin.cli_case import CONFIG, CliTestCase
 
 SENDER = "postmaster@mail.example.org"
 FULL = make_error("only 0.1 of 20 GiB are free at /var", "add space")

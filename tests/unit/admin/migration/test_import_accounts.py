@@ -7,8 +7,8 @@ from sora.auth.passwd_file import SkippedPasswdLine
 from sora.core.quota import QuotaLimits
 from sora.protocols.sasl.passwords import verify_password
 from sora.storage.interfaces.accounts import AccountStatus
-from tests.unit.admin.client.test_remote_caller import RemoteCliTestCase
-from tests.unit.admin.test_cli import USER, CliTestCase
+from tests.unit.admin.cli_case import USER, CliTestCase
+from tests.unit.admin.client.caller_cases import RemoteCliTestCase
 
 ANN, BOB = "ann@example.org", "bob@example.org"
 TABLE = (

@@ -5,8 +5,8 @@ import json
 from sora.core.errors import DatabaseUnavailable
 from sora.protocols.sasl.passwords import hash_password, verify_password
 from sora.storage.interfaces.accounts import AccountStatus, LoginAccount
-from tests.long import long_test
-from tests.unit.admin.test_cli import USER, CliTestCase
+from tests.support.long import long_test
+from tests.unit.admin.cli_case import USER, CliTestCase
 
 ANN = "ann@example.com"
 MD5 = "$1$J2Q3fYEm$9B747gn5KyeU.0Jdhr8DT0"

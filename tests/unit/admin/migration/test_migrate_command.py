@@ -5,7 +5,7 @@ import os
 from twisted.internet.defer import maybeDeferred
 
 from sora.storage.disk.file_threads import FileThreads
-from tests.unit.admin.test_cli import USER, CliTestCase
+from tests.unit.admin.cli_case import USER, CliTestCase
 
 DOVEADM = """#!/bin/sh
 case "$*" in

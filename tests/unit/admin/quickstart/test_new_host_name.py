@@ -5,7 +5,7 @@ import attrs
 from sora.config.load import SecretRequirement, parse_configuration
 from sora.host.setup import certificate, configuration, postfix
 from sora.host.setup.configuration import ServiceParts
-from tests.unit.admin.quickstart.test_quickstart import SITE, SOCKETS, STOCK, QuickstartHostCase, make_postfix_settings
+from tests.unit.admin.quickstart.host_case import SITE, SOCKETS, STOCK, QuickstartHostCase, make_postfix_settings
 
 
 class NewHostNameTests(QuickstartHostCase):

@@ -7,8 +7,7 @@ from sora.host.setup import certificate, configuration, plan, postfix, unit
 from sora.host.setup.certificate import OperatorCertificate
 from sora.host.setup.configuration import ServiceParts
 from sora.host.setup.files import keep_copy
-from tests.unit.admin.quickstart.test_package_host import PackageHostCase
-from tests.unit.admin.quickstart.test_quickstart import SMTP, SOCKETS, STOCK, make_postfix_settings
+from tests.unit.admin.quickstart.host_case import SMTP, SOCKETS, STOCK, PackageHostCase, make_postfix_settings
 
 
 class ChangedConfigurationTests(PackageHostCase):

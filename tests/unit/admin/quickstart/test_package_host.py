@@ -17,9 +17,8 @@ from sora.admin.quickstart import run
 from sora.admin.quickstart import unit as unit_program
 from sora.core.errors import ConfigurationInvalid
 from sora.host.setup import configuration, host, plan, postgresql, spam_filter, unit
-from sora.host.setup.plan import QuickstartPlan
-from tests.unit.admin.quickstart.test_quickstart import SITE, SOCKETS, QuickstartHostCase, read_configuration
-from tests.unit.admin.test_cli import CliTestCase
+from tests.unit.admin.cli_case import CliTestCase
+from tests.unit.admin.quickstart.host_case import SOCKETS, PackageHostCase, read_configuration
 
 
 class HostProgramTests(CliTestCase):
@@ -64,16 +63,6 @@ class ExistingAccountTests(CliTestCase):
             self.patch(host, "has_account", mock.Mock(return_value=has_account))
             with mock.patch.object(grp, "getgrnam", side_effect=KeyError):
                 self.assertEqual("groupadd" in "".join(host.list_account_obstacles()), has_account)
-
-
-class PackageHostCase(QuickstartHostCase):
-    def setUp(self) -> None:
-        super().setUp()
-        self.site = attrs.evolve(SITE, config=self.config, state=self.folder / "state")
-        self.patch(plan, "LOCAL_COMMAND", self.folder / "sora-admin")
-
-    def make_plan(self, *, leaves_wheel: bool = False) -> QuickstartPlan:
-        return plan.make_plan(self.site, None, unit.PACKAGE_PROGRAMS, leaves_wheel=leaves_wheel)
 
 
 class SystemPostgresqlTests(PackageHostCase):

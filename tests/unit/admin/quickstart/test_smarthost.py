@@ -8,7 +8,7 @@ from sora.admin.quickstart import run
 from sora.core.errors import ConfigurationInvalid
 from sora.host.setup import host, plan, postfix, smarthost
 from sora.host.setup.smarthost import Smarthost, SmarthostChoice, parse_smarthost, read_smarthost
-from tests.unit.admin.quickstart.test_quickstart import SITE, STOCK, QuickstartHostCase, make_postfix_settings
+from tests.unit.admin.quickstart.host_case import SITE, STOCK, QuickstartHostCase, make_postfix_settings
 
 ACCOUNT = Smarthost(name="smtp.example.net", user="ann@example.net", password="sé: $cret #1")
 

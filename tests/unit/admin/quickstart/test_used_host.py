@@ -8,8 +8,7 @@ import attrs
 
 from sora.host.setup import host, plan, postfix, sender_rewriting, spam_filter, unit
 from sora.storage.disk.root_access import FileOwner
-from tests.unit.admin.quickstart.test_package_host import PackageHostCase
-from tests.unit.admin.quickstart.test_quickstart import STOCK, make_postfix_settings
+from tests.unit.admin.quickstart.host_case import STOCK, PackageHostCase, make_postfix_settings
 
 
 class UsedHostTests(PackageHostCase):

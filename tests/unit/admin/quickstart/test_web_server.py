@@ -4,7 +4,7 @@ import attrs
 
 from sora.host.setup import configuration
 from sora.host.setup.configuration import ServiceParts
-from tests.unit.admin.quickstart.test_quickstart import SITE, SOCKETS, QuickstartHostCase
+from tests.unit.admin.quickstart.host_case import SITE, SOCKETS, QuickstartHostCase
 
 PROXIED = ServiceParts(has_web_ports=False, has_web_server=True, has_letsencrypt=True)
 

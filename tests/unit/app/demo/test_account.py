@@ -17,7 +17,7 @@ from sora.config.load import parse_configuration
 from sora.core.listening import TcpAddress
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.protocols.sasl.passwords import verify_password
-from tests.blocking_store import BlockingStore
+from tests.support.blocking_store import BlockingStore
 
 COST = "[auth]\nbcrypt_cost = 10\n"
 DATABASE = '[database]\nhosts = ["db.example.org"]\n'

@@ -10,8 +10,8 @@ from sora.app.wiring import web_push
 from sora.app.wiring.server_services import ServerServices
 from sora.config.load import parse_configuration
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
-from tests.blocking_store import BlockingStore
 from tests.contract.mail import new_message
+from tests.support.blocking_store import BlockingStore
 
 
 class PushedStateTests(unittest.SynchronousTestCase):

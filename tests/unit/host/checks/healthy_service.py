@@ -21,7 +21,7 @@ from sora.host.setup.self_test import MailTrial
 from sora.net.dns_client import DnsUnavailable
 from sora.recovery.backup.disks import DiskProbe, PlaceDistance
 from sora.storage.interfaces.backups import BackupRecord
-from tests.unit.admin.test_cli import CliTestCase
+from tests.unit.admin.cli_case import CliTestCase
 
 GIB = 2**30
 ADDRESS = "192.0.2.1"

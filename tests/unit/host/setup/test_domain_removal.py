@@ -8,8 +8,8 @@ from sora.config import location
 from sora.host.setup import dkim_keys, domain_removal, host
 from sora.host.setup.postfix import PostfixChange
 from sora.host.setup.postfix_domains import OWN_TRANSPORT
-from tests.unit.admin.commands.test_dkim import DkimCase
-from tests.unit.admin.quickstart.test_quickstart import make_postfix_settings
+from tests.unit.admin.commands.dkim_case import DkimCase
+from tests.unit.admin.quickstart.host_case import make_postfix_settings
 
 ALIASES = "hash:/etc/aliases, inline:{root=ann@example.org,postmaster=ann@example.org}"
 

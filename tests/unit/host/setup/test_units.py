@@ -8,8 +8,8 @@ import attrs
 
 from sora.config.secret import Secret, decode_key
 from sora.host.setup import configuration, host, plan, sender_rewriting, unit
-from tests.unit.admin.quickstart.test_quickstart import SITE, SOCKETS, STOCK, make_postfix_settings
-from tests.unit.admin.test_cli import CliTestCase
+from tests.unit.admin.cli_case import CliTestCase
+from tests.unit.admin.quickstart.host_case import SITE, SOCKETS, STOCK, make_postfix_settings
 
 PROGRAMS = Path("/opt/sora/bin")
 

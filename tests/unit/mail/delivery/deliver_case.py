@@ -15,8 +15,8 @@ from sora.mail.reading.part_reader import run_at_once
 from sora.mail.storing.append import Appender, DedupScope, DescribedBody
 from sora.mime.description import BodyDescription
 from sora.storage.interfaces.model import FetchRow, FetchWant, NewMailbox
-from tests.blocking_store import BlockingStore
-from tests.memory_objects import MemoryObjects
+from tests.support.blocking_store import BlockingStore
+from tests.support.memory_objects import MemoryObjects
 
 ENVELOPE = DeliveryEnvelope("sender@example.net", "client.example.net", "192.0.2.7", "LMTP")
 MAIL = b"Subject: hello\r\n\r\ntext\r\n"

@@ -1,7 +1,7 @@
 """An account on hold keeps the mail that it accepts without storing it, and its user does not notice."""
 
-from tests.unit.mail.delivery.test_forwarding import BOB, ForwardingCase
-from tests.unit.mail.filtering.test_filing import ANN, MAIL
+from tests.unit.mail.delivery.forwarding_case import BOB, ForwardingCase
+from tests.unit.mail.filtering.filing_case import ANN, MAIL
 
 
 class HeldMailTests(ForwardingCase):

@@ -13,10 +13,10 @@ from sora.mail.emails.account_view_cache import AccountViewCache
 from sora.mail.reading.message_reader import MessageReader
 from sora.mail.selected.mailbox_state_cache import MailboxStateCache
 from sora.storage.interfaces.model import FlagChange, NewMailbox
-from tests.blocking_store import BlockingStore
 from tests.contract.mail import new_message
-from tests.memory_objects import MemoryObjects
-from tests.uncached_reader import UncachedBodyReader
+from tests.support.blocking_store import BlockingStore
+from tests.support.memory_objects import MemoryObjects
+from tests.support.uncached_reader import UncachedBodyReader
 
 
 class AccountViewTests(unittest.SynchronousTestCase):

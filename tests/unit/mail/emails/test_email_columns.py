@@ -1,16 +1,8 @@
 """Lookups in the columns of a mailbox, also of messages that are newer than its indexes."""
 
-from array import array
-
 from twisted.trial import unittest
 
-from sora.mail.emails.email_columns import EmailColumns
-
-
-def make_columns(uids: list[int], emails: list[int], threads: list[int]) -> EmailColumns:
-    """Return the columns of some messages."""
-    zeros = array("q", [0] * len(uids))
-    return EmailColumns(array("I", uids), array("q", emails), array("q", threads), zeros, zeros)
+from tests.unit.mail.emails.sample_columns import make_columns
 
 
 class EmailColumnsTests(unittest.SynchronousTestCase):

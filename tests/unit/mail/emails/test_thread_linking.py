@@ -8,9 +8,9 @@ from twisted.trial import unittest
 from sora.aio import start
 from sora.mail.emails import thread_linking
 from sora.storage.interfaces.model import FetchWant, NewMailbox
-from tests.blocking_store import BlockingStore
 from tests.contract.thread_links import make_parsed_message
-from tests.long import long_test
+from tests.support.blocking_store import BlockingStore
+from tests.support.long import long_test
 
 
 def group_by_shared_ids(messages: list[set[int]]) -> set[frozenset[int]]:

@@ -7,7 +7,7 @@ from twisted.trial import unittest
 from sora.aio import start
 from sora.core.mailbox.version import Keywords, MailboxVersion
 from sora.mail.emails.view_changes import MailboxMessages, find_different_uids
-from tests.unit.mail.emails.test_email_columns import make_columns
+from tests.unit.mail.emails.sample_columns import make_columns
 
 
 def make_version(keywords: Keywords) -> MailboxVersion:

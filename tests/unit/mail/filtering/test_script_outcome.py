@@ -16,8 +16,8 @@ from sora.mime.originators import read_originators
 from sora.sieve.compile import compile_script
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.outbox import OutgoingMessage, OutgoingReason
-from tests.uncached_reader import UncachedBodyReader
-from tests.unit.mail.filtering.test_filing import ANN, MAIL, FilingCase
+from tests.support.uncached_reader import UncachedBodyReader
+from tests.unit.mail.filtering.filing_case import ANN, MAIL, FilingCase
 
 
 def parse_queued_mail(mail: OutgoingMessage) -> EmailMessage:

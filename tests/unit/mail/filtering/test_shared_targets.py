@@ -5,7 +5,7 @@ from sora.core.ids import AccountId, MailboxId
 from sora.core.rights import RightsEdit, parse_rights
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import Actor, NewMailbox
-from tests.unit.mail.filtering.test_filing import ANN, MAIL, FilingCase
+from tests.unit.mail.filtering.filing_case import ANN, MAIL, FilingCase
 
 EVE, MARRIED = "eve@example.org", "eve.stone@example.org"
 RULE = 'require "fileinto"; fileinto "Other Users/eve/Work/Offers";'

@@ -7,7 +7,7 @@ from sora.config.sharing import SharedMailboxesSection
 from sora.core.rights import RightsEdit, parse_rights
 from sora.mail.mailbox.shared_store import NamespacedStore
 from sora.storage.interfaces.model import NewMailbox
-from tests.blocking_store import BlockingStore
+from tests.support.blocking_store import BlockingStore
 
 ANN, BOB = "ann@example.org", "bob@example.org"
 OWN, SHARED = "Offers", "Other Users/ann/Offers"

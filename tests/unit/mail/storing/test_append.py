@@ -10,7 +10,7 @@ from sora.core.ids import AccountId, MailboxId
 from sora.mail.storing import append
 from sora.mail.storing.append import NewMail
 from sora.storage.interfaces.model import FetchWant, InsertedMessage
-from tests.prepared_body import prepare_body
+from tests.support.prepared_body import prepare_body
 from tests.unit.mail.delivery.deliver_case import DeliverCase
 
 SMALL, LARGE = b"s" * 1000, b"l" * 1001

@@ -5,8 +5,8 @@ from twisted.trial import unittest
 
 from sora import aio
 from sora.mail.storing.uploaded_blobs import BlobKeeper
-from tests.blocking_store import BlockingStore
-from tests.memory_objects import MemoryObjects
+from tests.support.blocking_store import BlockingStore
+from tests.support.memory_objects import MemoryObjects
 
 
 class BlobKeeperTests(unittest.SynchronousTestCase):

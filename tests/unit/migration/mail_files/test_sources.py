@@ -16,8 +16,8 @@ from sora.migration.mail_files.files import LEVELS_MAX, open_root
 from sora.migration.mail_files.reading import FileMessage, MailFiles, UnreadableFilePart
 from sora.migration.mail_files.sources import ImportSources
 from sora.migration.safe_files import PathUnreadable
-from tests.long import long_test
-from tests.needs import require
+from tests.support.long import long_test
+from tests.support.needs import require
 
 MESSAGE = b"Subject: one\r\n\r\ntext\r\n"
 MBOX = b"From \r\n" + MESSAGE + b"\r\n"

@@ -18,9 +18,9 @@ from sora.mail.reading.body_reader import CachedBodyReader
 from sora.migration.bulk_run import BulkRun
 from sora.migration.maildir import export_account, export_mailbox, import_account, import_mailbox
 from sora.storage.interfaces.model import MailboxRow
-from tests.blocking_store import BlockingStore
 from tests.integration.admin.dovecot_maildir import MaildirBuilder
-from tests.memory_objects import MemoryObjects
+from tests.support.blocking_store import BlockingStore
+from tests.support.memory_objects import MemoryObjects
 
 ANN = "ann@example.org"
 T = TypeVar("T")

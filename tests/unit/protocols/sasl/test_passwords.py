@@ -8,7 +8,7 @@ from twisted.trial import unittest
 
 from sora.core.limits import PASSWORD_MAX
 from sora.protocols.sasl import crypts, passwords
-from tests.long import long_test
+from tests.support.long import long_test
 
 COST = 4
 PASSWORD = b"correct horse"

@@ -1,8 +1,6 @@
 """SCRAM-SHA-256: the exchange of RFC 7677, and what must fail (A7)."""
 
 import base64
-import hashlib
-import hmac
 from unittest import mock
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -10,22 +8,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from sora.protocols.sasl import scram
 from sora.protocols.sasl.scram import ScramMechanism, WrongProof, make_keys, parse_keys
 from sora.protocols.sasl.steps import ProvenEvidence, SaslChallenge, SaslError, SaslLookup
+from tests.unit.protocols.sasl.scram_client import make_client_final
 
 SALT = base64.b64decode("W22ZaJ0SNY7soEsUEjb6gQ==")
 KEYS = make_keys(b"pencil", salt=SALT)
-
-
-def make_client_final(
-    first: bytes, challenge: bytes, header: bytes, password: bytes = b"pencil", bound: bytes = b""
-) -> bytes:
-    """Return the client's final message for the server's first message."""
-    nonce, salt, count = (piece[2:] for piece in challenge.split(b","))
-    salted = hashlib.pbkdf2_hmac("sha256", password, base64.b64decode(salt), int(count))
-    key = hmac.digest(salted, b"Client Key", "sha256")
-    without = b"c=" + base64.b64encode(header + bound) + b",r=" + nonce
-    signed = b",".join((first.removeprefix(header), challenge, without))
-    signature = hmac.digest(hashlib.sha256(key).digest(), signed, "sha256")
-    return without + b",p=" + base64.b64encode(bytes(a ^ b for a, b in zip(key, signature, strict=True)))
 
 
 class ScramTests(SynchronousTestCase):

@@ -33,9 +33,9 @@ from sora.servers.http.connection_limits import HttpConnectionLimits
 from sora.servers.http.server import ApiFactory
 from sora.storage.interfaces.api_keys import ApiKeyAccess, NewApiKey
 from sora.storage.interfaces.schema import SchemaStatus
-from tests.blocking_store import BlockingStore
-from tests.memory_objects import MemoryObjects
-from tests.uncached_reader import UncachedBodyReader
+from tests.support.blocking_store import BlockingStore
+from tests.support.memory_objects import MemoryObjects
+from tests.support.uncached_reader import UncachedBodyReader
 
 HERE: Final = IPv4Address("TCP", "127.0.0.1", 40_000)
 KEY: Final = "a key of the configuration"

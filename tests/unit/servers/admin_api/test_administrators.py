@@ -1,39 +1,16 @@
 """Tests of administrators: their rights, and the protection of their accounts from those with fewer rights."""
 
-from typing import Any
-
 from sora.administration.operations.table import OPERATIONS
-from sora.core.errors import AuthenticationFailed
 from sora.rest.operation import find_values
-from sora.servers.admin_api.calls import ApiCallerLookup, ApiCallHandler
-from sora.servers.http.exchange import HttpRequestData
-from sora.storage.interfaces.administrators import AdministratorRow
-from tests.unit.servers.admin_api import test_tenants
-from tests.unit.servers.admin_api.api_case import KEY, ApiTestCase, HttpResponse
+from tests.unit.servers.admin_api.api_case import ApiTestCase
+from tests.unit.servers.admin_api.organisation_case import PeopleTestCase
+from tests.unit.servers.admin_api.sample_calls import VALUES, make_call
 
 BOSS, BOB = "boss@two.example", "bob@two.example"
 SUMMARIES = {"get_account", "get_address", "has_account", "get_quota"}
 """Operations that show no more of an account than the list of accounts does."""
 WITHOUT_ACCESS = {"add_member", "remove_member", "deliver_mail"}
 """Operations that name an account, but neither open nor change it."""
-
-
-class PeopleTestCase(ApiTestCase):
-    """The cookie of a request is simply the address of the person who has signed in."""
-
-    def make_calls(self, operations: Any = OPERATIONS, callers: ApiCallerLookup | None = None) -> ApiCallHandler:
-        callers = ApiCallerLookup(self.store.api_keys, KEY, self.clock)
-        return ApiCallHandler(operations, callers, self.services, audit_kept=60.0, message_max=1_000, people=self)
-
-    async def find_administrator(self, request: HttpRequestData) -> AdministratorRow:
-        row = await self.store.accounts.read_account(request.headers["cookie"])
-        person = await self.store.administrators.find(row.id)
-        if person is None:
-            raise AuthenticationFailed("no rights")
-        return person
-
-    def sign_as(self, address: str, domain: str = "*") -> dict[str, Any]:
-        return {"key": None, "headers": {"Cookie": address, "Sora-Domain": domain}}
 
 
 class NewcomerTests(ApiTestCase):
@@ -47,18 +24,6 @@ class NewcomerTests(ApiTestCase):
         self.refused(404, "DELETE", "/administrators/new@example.org")
         self.call_ok("PUT", "/administrators/new@example.org", {"everything": True})
         self.call_ok("GET", "/accounts/new@example.org")
-
-
-class PersonalTenantTests(PeopleTestCase, test_tenants.TenantTests):
-    """An administrator of a domain passes all tests of a key for that domain."""
-
-    def setUp(self) -> None:
-        super().setUp()
-        self.call_ok("PUT", "/administrators/own@two.example", {"domains": ["two.example"]})
-
-    def call(self, method: str, path: str, body: Any = None, **given: Any) -> HttpResponse:
-        is_tenant = given.get("key") == "tenant"
-        return super().call(method, path, body, **(self.sign_as("own@two.example") if is_tenant else given))
 
 
 class AdministratorTests(PeopleTestCase):
@@ -96,10 +61,10 @@ class AdministratorTests(PeopleTestCase):
         ]
         self.assertGreater(len(operations), 40)
         for email in (f"alias-{BOSS}", BOB):
-            named = {**test_tenants.VALUES, "domain": "two.example", "alias": "new@two.example"}
+            named = {**VALUES, "domain": "two.example", "alias": "new@two.example"}
             for operation in operations:
                 with self.subTest(operation=operation.name, email=email):
-                    path, body = test_tenants.make_call(operation, {**named, **dict.fromkeys(fields, email)})
+                    path, body = make_call(operation, {**named, **dict.fromkeys(fields, email)})
                     self.assertEqual(self.call(operation.method, path, body, key="tenant").status, 403)
 
     def test_domain_admin_cannot_change_the_password_of_a_more_powerful_admin(self) -> None:

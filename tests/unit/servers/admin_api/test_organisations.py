@@ -5,40 +5,13 @@ from typing import Any
 
 from twisted.logger import capturedLogs
 
-from sora.administration.caller import EnabledFeatures
 from sora.core.errors import LimitReached, NotPermitted
 from sora.core.organisation_states import ORGANISATION_RULES
 from sora.core.rights import NO_RIGHTS, RightsEdit, parse_rights
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.deliveries import NO_ACCOUNT, Delivery, DeliveryFate
 from sora.storage.interfaces.submissions import SenderInactive
-from tests.unit.servers.admin_api.test_administrators import PeopleTestCase
-
-ANN, BOB, ZOE = "ann@firm.example", "bob@firm.example", "zoe@other.example"
-FIRM = "/organisations/firm.example"
-
-
-class OrganisationCase(PeopleTestCase):
-    def setUp(self) -> None:
-        super().setUp()
-        self.change_services(configured=EnabledFeatures((), {"shared_mailboxes": True}))
-        self.ids = {address: self.create(address)["account_id"] for address in (ANN, BOB, ZOE)}
-        self.key("firm", domain="firm.example")
-
-    def create(self, address: str, **given: Any) -> Any:
-        return self.call_ok("POST", "/accounts", {"email": address}, **given)
-
-    def set_terms(self, **terms: Any) -> Any:
-        return self.call_ok("PATCH", FIRM, terms)
-
-    def set_status(self, address: str, status: str, **given: Any) -> Any:
-        return self.call_ok("PATCH", f"/accounts/{address}", {"status": status}, **given)["state"]
-
-    def find_login(self, address: str) -> Any:
-        return self.successResultOf(self.store.accounts.find_login_account(address))
-
-    def send(self, address: str, recipients: int = 1) -> Any:
-        return self.store.submissions.count_recipients(self.ids[address], [None] * recipients, hourly_max=100)
+from tests.unit.servers.admin_api.organisation_case import ANN, BOB, FIRM, ZOE, OrganisationCase
 
 
 class OrganisationStateTests(OrganisationCase):

@@ -11,73 +11,18 @@ from sora.administration.domain_limits import (
     OTHER_ACCOUNT_PARAMETERS,
 )
 from sora.administration.operations.table import OPERATIONS
-from sora.rest.operation import Operation, ValuePlace, find_member_rules, find_values
+from sora.rest.operation import Operation, find_values
 from sora.storage.interfaces.deliveries import Delivery, DeliveryFate
 from tests.contract.outbox import outgoing
-from tests.unit.servers.admin_api.api_case import ApiTestCase
+from tests.unit.servers.admin_api.api_case import ApiTestCase, HttpResponse
+from tests.unit.servers.admin_api.organisation_case import PeopleTestCase
+from tests.unit.servers.admin_api.sample_calls import CREATIONS, VALUES, make_call
 
-VALUES: dict[str, Any] = {
-    "email": "victim@one.example",
-    "alias": "alias@one.example",
-    "domain": "one.example",
-    "address": "192.0.2.7",
-    "mailbox": "INBOX",
-    "identifier": "own@two.example",
-    "rights": "lrs",
-    "name": "main",
-    "group": "$sales@one.example",
-    "hash": "0" * 64,
-    "primary": "alias@one.example",
-    "successor": "victim@one.example",
-}
-"""Values that refer to the other tenant; all other values are generated from their schema."""
-CREATIONS = ("create_account", "create_profile")
 UNSCOPED_OPERATIONS = frozenset(
     {"get_description", "check_script", "has_account", "list_usage", "get_connection_stats", "show_current_key"}
     | {"list_waiting_messages", "parse_account_table"}
 )
 """Operations that name no account or only test existence; they answer for the key's own domain."""
-
-
-def make_value(kind: Any) -> Any:
-    """Return a value that a schema allows."""
-    if "enum" in kind:
-        return kind["enum"][0]
-    if "anyOf" in kind:
-        return make_value({"type": "string", **kind["anyOf"][0]})
-    if kind.get("format") == "date-time":
-        return "2100-01-01T00:00:00Z"
-    return {
-        "integer": kind.get("minimum"),
-        "boolean": False,
-        "array": [],
-        "string": "x" * max(1, kind.get("minLength", 1)),
-    }[kind["type"]]
-
-
-def make_call(operation: Operation[Any], named: dict[str, Any]) -> tuple[str, Any]:
-    """Return the path and the body of a call with the named values."""
-    path, queries = operation.path, []
-    body: Any = {}
-    for name, (value, _) in find_values(operation.command).items():
-        given = named[name] if name in named else make_value({"type": "string", **value.kind.schema})
-        if value.place is ValuePlace.RAW_BODY:
-            body = b"keep;"
-        elif value.place is ValuePlace.PATH:
-            path = path.replace(f"{{{name}}}", str(given))
-        elif value.place is ValuePlace.BODY:
-            body[name] = given
-        elif value.place is ValuePlace.QUERY and name in named:
-            queries.append(f"{name}={given}")
-    for rule in find_member_rules(operation.command):
-        for name in rule.names[1:] if rule.at_most_one else ():
-            del body[name]
-    if operation.name in CREATIONS:
-        body = {"email": "new@one.example"}
-    elif operation.name == "deliver_mail":
-        body = {"recipients": [named["email"]], "message": "x", "mailbox": "INBOX"}
-    query = "?" + "&".join(queries) if queries else ""
-    return path + query, body or None
 
 
 class RestoredAccountTests(ApiTestCase):
@@ -233,3 +178,15 @@ class SuperiorTests(ApiTestCase):
         self.store.deliveries.add([Delivery(account=id, address=f"{id}@one.example", **fields) for id in accounts])
         traced = self.call_ok("GET", "/messages/trace?message_id=7@example.net", key="tenant")["messages"]
         self.assertEqual([message["email"] for message in traced], [f"{accounts[1]}@one.example"])
+
+
+class PersonalTenantTests(PeopleTestCase, TenantTests):
+    """An administrator of a domain passes all tests of a key for that domain."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.call_ok("PUT", "/administrators/own@two.example", {"domains": ["two.example"]})
+
+    def call(self, method: str, path: str, body: Any = None, **given: Any) -> HttpResponse:
+        is_tenant = given.get("key") == "tenant"
+        return super().call(method, path, body, **(self.sign_as("own@two.example") if is_tenant else given))

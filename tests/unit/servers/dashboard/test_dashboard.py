@@ -15,7 +15,7 @@ from sora.servers.http.connection_limits import HttpConnectionLimits
 from sora.servers.http.server import ApiFactory
 from tests.unit.servers.admin_api.api_case import ApiTestCase, HttpResponse, parse_responses
 from tests.unit.webmail.script_reading import OWN_FOLDER, list_exports, list_imports, read_texts
-from tests.unit.webmail.test_texts import LANGUAGES, find_fault
+from tests.unit.webmail.translations import LANGUAGES, find_fault
 
 FOLDER = OWN_FOLDER.with_name("admin_page")
 FILES = read_page_files()

@@ -19,8 +19,8 @@ from sora.servers.jmap.table import CAPABILITIES
 from sora.servers.user_api.calls import UserApiCallHandler
 from sora.servers.user_api.factory import UserApi, UserApiFactory
 from sora.servers.user_api.table import OPERATIONS
-from tests.memory_objects import MemoryObjects
-from tests.uncached_reader import UncachedBodyReader
+from tests.support.memory_objects import MemoryObjects
+from tests.support.uncached_reader import UncachedBodyReader
 from tests.unit.servers.admin_api.api_case import HttpResponse
 from tests.unit.servers.user_api.user_api_case import ANN, PASSWORD, UserApiTestCase, in_thread
 
@@ -113,3 +113,13 @@ class JmapTestCase(UserApiTestCase):
         """Return an Email."""
         [found] = self.method("Email/get", ids=[id], properties=list(properties) or None, **arguments)["list"]
         return found
+
+
+RAW = b"""From: "Bob" <bob@example.org>\r
+To: Ann <ann@example.org>\r
+Subject: =?utf-8?q?Gr=C3=BC=C3=9Fe?=\r
+Message-ID: <1@example.org>\r
+Date: Thu, 24 Dec 2026 13:00:00 +0100\r
+\r
+Hello Ann\r
+"""

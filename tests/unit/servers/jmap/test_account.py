@@ -5,8 +5,7 @@ from typing import Any
 import attrs
 
 from sora.self_service.caller import UserServices
-from tests.unit.servers.jmap.jmap_case import JmapTestCase, basic
-from tests.unit.servers.jmap.test_reading import RAW
+from tests.unit.servers.jmap.jmap_case import RAW, JmapTestCase, basic
 from tests.unit.servers.user_api.user_api_case import ANN, PASSWORD
 
 DAY = 86_400

@@ -4,29 +4,9 @@ from typing import Any
 
 from sora.core.flags import SEEN, FlagChangeMode
 from sora.storage.interfaces.model import FlagChange
-from tests.unit.servers.jmap.jmap_case import JmapTestCase
-from tests.unit.servers.jmap.test_reading import RAW
+from tests.unit.servers.jmap.changing_case import ChangingTestCase
+from tests.unit.servers.jmap.jmap_case import RAW
 from tests.unit.servers.user_api.user_api_case import ANN
-
-
-class ChangingTestCase(JmapTestCase):
-    """A test that changes things."""
-
-    def set(self, type: str = "Email", **arguments: Any) -> Any:
-        """Return the answer of a /set."""
-        return self.method(f"{type}/set", **arguments)
-
-    def store_email(self, id: str = "", **more: str) -> str:
-        """Store a message, and return its id."""
-        self.upload(RAW.replace(b"<1@", b"<%b@" % (id or "1").encode()), **more)
-        return self.emails()[0]
-
-    def draft(self, **properties: Any) -> Any:
-        """Create a draft, and return what the server says of it."""
-        value = {"mailboxIds": {self.mailbox("drafts"): True}, "keywords": {"$draft": True}, **properties}
-        answer = self.set(create={"k": value})
-        self.assertIsNone(answer["notCreated"])
-        return answer["created"]["k"]
 
 
 class FlagTests(ChangingTestCase):

@@ -7,8 +7,8 @@ from twisted.internet.defer import Deferred, succeed
 
 from sora.core.ids import MailboxId
 from sora.storage.interfaces.model import Actor
-from tests.unit.servers.jmap.submission.test_sending import SendingTestCase
-from tests.unit.servers.jmap.test_refusals import RefusalTestCase
+from tests.unit.servers.jmap.changing_case import RefusalTestCase
+from tests.unit.servers.jmap.submission.sending_case import SendingTestCase
 from tests.unit.servers.user_api.user_api_case import ANN
 
 OTHER_CLIENT = Actor(None, ANN, "imap", "other")

@@ -5,8 +5,7 @@ from typing import Any
 from twisted.internet.defer import fail
 
 from sora.core.errors import CommitUnknown, DatabaseUnavailable
-from tests.unit.servers.jmap.jmap_case import JmapTestCase
-from tests.unit.servers.jmap.test_reading import RAW
+from tests.unit.servers.jmap.jmap_case import RAW, JmapTestCase
 
 
 class PartialFailureTests(JmapTestCase):

@@ -8,9 +8,8 @@ from sora.core.mailbox.version import ID_MAX, KnownRange, MailboxPosition
 from sora.protocols.jmap.states import KnownMailbox, write_email_state, write_mailbox_state
 from sora.servers.jmap.table import METHODS
 from sora.storage.interfaces.model import Actor, FetchRow, FetchWant
-from tests.unit.servers.jmap.jmap_case import JmapTestCase, basic
-from tests.unit.servers.jmap.test_reading import RAW
-from tests.unit.servers.jmap.test_sharing import SharedAccountTestCase
+from tests.unit.servers.jmap.jmap_case import RAW, JmapTestCase, basic
+from tests.unit.servers.jmap.sharing_case import SharedAccountTestCase
 from tests.unit.servers.user_api.user_api_case import BOB
 
 ARGUMENTS: dict[str, dict[str, Any]] = {

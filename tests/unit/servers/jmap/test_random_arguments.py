@@ -8,9 +8,8 @@ import attrs
 from sora.config.sharing import AddressSuggestionsSection
 from sora.protocols.jmap.arguments import _find_arguments
 from sora.servers.jmap.table import METHODS
-from tests.long import long_test
-from tests.unit.servers.jmap.jmap_case import JmapTestCase
-from tests.unit.servers.jmap.test_reading import RAW
+from tests.support.long import long_test
+from tests.unit.servers.jmap.jmap_case import RAW, JmapTestCase
 
 ERRORS = """invalidArguments unsupportedFilter unsupportedSort anchorNotFound cannotCalculateChanges stateMismatch
 fromAccountNotFound invalidResultReference tooManyChanges unknownDataType"""

@@ -6,16 +6,7 @@ import attrs
 
 from sora.servers.http.exchange import HttpAnswer, HttpRequestData
 from sora.storage.requester import Requester, RequestUrgency, get_requester
-from tests.unit.servers.jmap.jmap_case import CORE, MAIL, JmapTestCase
-
-RAW = b"""From: "Bob" <bob@example.org>\r
-To: Ann <ann@example.org>\r
-Subject: =?utf-8?q?Gr=C3=BC=C3=9Fe?=\r
-Message-ID: <1@example.org>\r
-Date: Thu, 24 Dec 2026 13:00:00 +0100\r
-\r
-Hello Ann\r
-"""
+from tests.unit.servers.jmap.jmap_case import CORE, MAIL, RAW, JmapTestCase
 
 
 class SessionTests(JmapTestCase):

@@ -11,36 +11,12 @@ from sora.servers.jmap.table import METHODS
 from sora.storage.interfaces.model import Actor, FlagChange
 from sora.storage.postgres.mail.mailboxes import PostgresMailboxes
 from sora.storage.postgres.mail.messages import PostgresMessages
-from tests.unit.servers.jmap.test_changing import ChangingTestCase
-from tests.unit.servers.jmap.test_reading import RAW
-from tests.unit.servers.jmap.test_sharing import SharedAccountTestCase
+from tests.unit.servers.jmap.changing_case import RefusalTestCase
+from tests.unit.servers.jmap.jmap_case import RAW
+from tests.unit.servers.jmap.sharing_case import SharedAccountTestCase
 from tests.unit.servers.user_api.user_api_case import ANN, BOB
 
 MISSING_BLOB = {"attachments": [{"blobId": "U" + "0" * 32}]}
-
-
-class RefusalTestCase(ChangingTestCase):
-    """A test that compares the account before and after a call."""
-
-    def limit_messages(self, count: int) -> None:
-        """Set the quota of messages."""
-        self.successResultOf(self.store.quotas.set_limits(self.ids[ANN], QuotaLimits(messages=count)))
-
-    def show(self, id: str) -> Any:
-        """Return the properties of an Email that can change."""
-        return self.email(id, "mailboxIds", "keywords")
-
-    def boxes(self) -> dict[str, Any]:
-        """Return all mailboxes by their names."""
-        return {box["name"]: box for box in self.method("Mailbox/get")["list"]}
-
-    def create_box(self, name: str, **more: Any) -> str:
-        """Create a mailbox and return its id."""
-        return str(self.set("Mailbox", create={"k": {"name": name, **more}})["created"]["k"]["id"])
-
-    def subscriptions(self) -> tuple[str, ...]:
-        """Return the subscribed names, also those without a mailbox."""
-        return self.successResultOf(self.store.mailboxes.read_listing(self.ids[ANN])).subscriptions
 
 
 class EverySetTests(RefusalTestCase):

@@ -12,7 +12,7 @@ from sora.servers.jmap.email import email_query, email_sorting, emails
 from sora.storage.interfaces.model import Actor, FlagChange
 from tests.unit.servers.admin_api.api_case import HttpResponse
 from tests.unit.servers.jmap.jmap_case import CORE, MAIL, JmapTestCase
-from tests.unit.servers.jmap.test_sharing import raw
+from tests.unit.servers.jmap.sharing_case import raw
 from tests.unit.servers.user_api.user_api_case import ANN
 
 

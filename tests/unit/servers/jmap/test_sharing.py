@@ -6,49 +6,14 @@ from unittest import mock
 import attrs
 
 from sora.config.sharing import SharedMailboxesSection
-from sora.core.flags import FLAGGED, FlagChangeMode
+from sora.core.flags import FLAGGED
 from sora.core.rights import RightsEdit, format_rights, parse_right_words, parse_rights
 from sora.servers.jmap.calls.context import PRINCIPALS, SHARE
 from sora.storage.interfaces.accounts import AccountStatus
-from sora.storage.interfaces.model import FlagChange, NewMailbox
+from sora.storage.interfaces.model import NewMailbox
 from tests.unit.servers.jmap.jmap_case import CORE, MAIL, JmapTestCase
-from tests.unit.servers.jmap.test_reading import RAW
+from tests.unit.servers.jmap.sharing_case import SharedAccountTestCase, raw
 from tests.unit.servers.user_api.user_api_case import ANN, BOB, SHARED
-
-
-def raw(number: int, root: int = 1) -> bytes:
-    """Return a message of a thread."""
-    new = RAW.replace(b"<1@", b"<%d.%d@" % (root, number))
-    return new if number == 1 else b"References: <%d.1@example.org>\r\n" % root + new
-
-
-class SharedAccountTestCase(JmapTestCase):
-    """Bob has mail in two mailboxes, of which Ann may use one."""
-
-    rights = "lrs"
-
-    def setUp(self) -> None:
-        super().setUp()
-        self.bob = f"A{self.ids[BOB]}"
-        self.bobs_token = self.sign_in(BOB)
-        for number, mailbox in enumerate(("INBOX", "Plans", "Plans"), 1):
-            self.call_ok("POST", f"/mailboxes/{mailbox}/messages", raw(number), token=self.bobs_token)
-        if self.rights:
-            self.share(self.rights)
-
-    def call_as_sharee(self, name: str, **arguments: Any) -> Any:
-        """Return what Ann's method call in Bob's account answers."""
-        return self.method(name, accountId=self.bob, **arguments)
-
-    def set_flags(self, name: str, uid: int, flags: int) -> None:
-        """Give a message of Bob's flags."""
-        row = self.successResultOf(self.store.mailboxes.find(self.ids[BOB], name))
-        change = FlagChange((uid,), FlagChangeMode.ADD, flags, ())
-        self.successResultOf(self.store.messages.store_flags(row.id, [change]))
-
-    def session(self) -> Any:
-        """Return the session object."""
-        return self.http("GET", "/.well-known/jmap").json
 
 
 class SharedReadingTests(SharedAccountTestCase):

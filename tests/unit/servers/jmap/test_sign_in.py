@@ -15,10 +15,9 @@ from sora.servers.http.client_origin import identify_visitor
 from sora.servers.http.exchange import HttpRequestData
 from sora.servers.jmap.push.account_states import SIGN_IN_CHECK_INTERVAL
 from tests.unit.servers.admin_api.api_case import parse_responses, request
-from tests.unit.servers.jmap.jmap_case import CORE, JmapTestCase, basic
-from tests.unit.servers.jmap.push.test_websocket import WebSocketClient
-from tests.unit.servers.jmap.test_reading import RAW
-from tests.unit.servers.user_api.test_events import EventStreamClient
+from tests.unit.servers.jmap.jmap_case import CORE, RAW, JmapTestCase, basic
+from tests.unit.servers.jmap.push.push_clients import WebSocketClient
+from tests.unit.servers.user_api.event_stream_client import EventStreamClient
 from tests.unit.servers.user_api.user_api_case import ANN, PASSWORD
 
 

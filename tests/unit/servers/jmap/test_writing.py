@@ -3,8 +3,8 @@
 from email import message_from_bytes, policy
 from typing import Any
 
-from tests.unit.servers.jmap.test_changing import ChangingTestCase
-from tests.unit.servers.jmap.test_reading import RAW
+from tests.unit.servers.jmap.changing_case import ChangingTestCase
+from tests.unit.servers.jmap.jmap_case import RAW
 
 CARL = {"name": None, "email": "carl@example.net"}
 TEXT = {"bodyValues": {"t": {"value": '<img src="cid:logo%40a">'}}}

@@ -14,7 +14,7 @@ from sora.net.client_connection import ClientConnectionFactory
 from sora.net.connection_limits import ConnectionLimits
 from sora.net.timer_wheel import TimerWheel
 from sora.storage.interfaces.model import NewMailbox
-from tests.blocking_store import BlockingStore
+from tests.support.blocking_store import BlockingStore
 
 ANN, ANNS_OTHER, REST = "ann@example.org", "info@example.net", "*@example.com"
 LOCAL = UNIXAddress(None)

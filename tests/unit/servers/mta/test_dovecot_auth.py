@@ -26,8 +26,8 @@ from sora.protocols.sasl import passwords
 from sora.protocols.sasl.scram import DEFAULT_ITERATIONS, make_stored_keys
 from sora.servers.mta.dovecot_auth import DovecotAuthFactory, DovecotAuthServices
 from sora.storage.interfaces.model import NewMailbox
-from tests.unit.auth.test_login import COST, FakeHashing
-from tests.unit.protocols.sasl.test_scram import make_client_final
+from tests.unit.auth.login_case import COST, FakeHashing
+from tests.unit.protocols.sasl.scram_client import make_client_final
 from tests.unit.servers.mta.server_case import ANN, ANNS_OTHER, MtaServerCase
 
 PASSWORD = "ann's secret"

@@ -13,7 +13,7 @@ from sora.servers.proxy.backend import Backend
 from sora.servers.proxy.backend_connection import NoBackendAvailable
 from sora.servers.proxy.lookup import RemoteUserLookup
 from sora.servers.proxy.pool import BackendConnectOptions, BackendPool
-from tests.metric_values import read_metric
+from tests.support.metric_values import read_metric
 
 Answer = tuple[int, dict[str, Any] | None]
 CACHE = ("hits", "misses", "shared_fetches")

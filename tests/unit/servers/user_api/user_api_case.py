@@ -44,10 +44,10 @@ from sora.sieve.compile import EXTENSIONS
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.transfers.budget import MessageMemory
 from sora.storage.transfers.sending_memory import SendingMemory
-from tests.blocking_store import BlockingStore
-from tests.memory_objects import MemoryObjects
-from tests.uncached_reader import UncachedBodyReader
-from tests.unit.auth.test_login import COST, FakeHashing
+from tests.support.blocking_store import BlockingStore
+from tests.support.memory_objects import MemoryObjects
+from tests.support.uncached_reader import UncachedBodyReader
+from tests.unit.auth.login_case import COST, FakeHashing
 from tests.unit.servers.admin_api.api_case import HERE, HttpResponse, parse_responses, request
 
 ANN: Final = "ann@example.org"

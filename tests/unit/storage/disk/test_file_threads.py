@@ -9,7 +9,7 @@ from twisted.trial import unittest
 
 from sora.aio import gather, sleep
 from sora.storage.disk.file_threads import FileThreads
-from tests.long import long_test
+from tests.support.long import long_test
 
 
 class ThreadsTests(unittest.TestCase):

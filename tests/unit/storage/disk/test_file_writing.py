@@ -8,7 +8,7 @@ from twisted.trial import unittest
 
 from sora.storage.disk.file_writing import make_folders
 from sora.storage.disk.object_store import DirectoryObjectStore
-from tests.needs import require
+from tests.support.needs import require
 
 OTHER_UID = 12_345
 

@@ -29,7 +29,7 @@ from sora.storage.disk.root_access import (
     read_file_safely,
     write_file_safely,
 )
-from tests.needs import require
+from tests.support.needs import require
 
 OTHER = FileOwner(65534, 65534)
 

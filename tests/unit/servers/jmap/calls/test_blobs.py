@@ -3,8 +3,7 @@
 from typing import Any
 
 from sora.protocols.jmap.limits import JmapLimits
-from tests.unit.servers.jmap.jmap_case import JmapTestCase
-from tests.unit.servers.jmap.test_reading import RAW
+from tests.unit.servers.jmap.jmap_case import RAW, JmapTestCase
 from tests.unit.servers.user_api.user_api_case import BOB
 
 

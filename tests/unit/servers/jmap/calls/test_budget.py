@@ -22,11 +22,10 @@ from sora.servers.jmap.calls import budget
 from sora.servers.jmap.calls.budget import SMALL_READING_MAX, AccountTurns, RequestBudget
 from sora.servers.jmap.calls.kept_queries import KeptQueries
 from sora.servers.jmap.email import emails
-from tests.long import long_test
-from tests.memory_objects import MemoryObjects
-from tests.unit.servers.jmap.jmap_case import CORE, JmapTestCase
-from tests.unit.servers.jmap.push.test_websocket import WebSocketClient
-from tests.unit.servers.jmap.test_reading import RAW
+from tests.support.long import long_test
+from tests.support.memory_objects import MemoryObjects
+from tests.unit.servers.jmap.jmap_case import CORE, RAW, JmapTestCase
+from tests.unit.servers.jmap.push.push_clients import WebSocketClient
 from tests.unit.servers.user_api.user_api_case import ANN
 
 LARGE = RAW + b"some words\r\n" * 25_000

@@ -3,7 +3,7 @@
 import attrs
 
 from sora.protocols.jmap.limits import JmapLimits
-from tests.unit.mime.test_wrapped import ENTITY, WINMAIL, write_signed
+from tests.unit.mime.wrapped_samples import ENTITY, WINMAIL, write_signed
 from tests.unit.servers.jmap.jmap_case import JmapTestCase
 
 

@@ -7,8 +7,7 @@ from twisted.internet.defer import succeed
 from sora.servers.jmap.email import search_snippets
 from sora.storage.attachment_texts import encode_attachment_texts
 from tests.unit.extraction.samples import attach_files
-from tests.unit.servers.jmap.jmap_case import JmapTestCase
-from tests.unit.servers.jmap.test_reading import RAW
+from tests.unit.servers.jmap.jmap_case import RAW, JmapTestCase
 
 
 class SearchSnippetTests(JmapTestCase):

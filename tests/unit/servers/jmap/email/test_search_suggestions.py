@@ -6,7 +6,7 @@ import attrs
 
 from sora.servers.jmap.calls.context import CORE, MAIL
 from tests.unit.servers.jmap.jmap_case import JmapTestCase
-from tests.unit.servers.jmap.test_sharing import SharedAccountTestCase
+from tests.unit.servers.jmap.sharing_case import SharedAccountTestCase
 
 
 class SuggestionTests(JmapTestCase):

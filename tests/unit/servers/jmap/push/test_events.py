@@ -1,6 +1,5 @@
 """JMAP: state changes pushed over an EventSource connection."""
 
-import json
 from typing import Any
 
 from twisted.internet.defer import Deferred
@@ -11,47 +10,10 @@ from sora.mail.mailbox.sharing import MailboxSharing
 from sora.servers.jmap.push.account_states import GATHER_TIME
 from sora.servers.jmap.push.event_source import SILENCE_MAX
 from tests.unit.servers.admin_api.api_case import request
-from tests.unit.servers.jmap.jmap_case import JmapTestCase, basic
-from tests.unit.servers.jmap.test_reading import RAW
-from tests.unit.servers.jmap.test_sharing import SharedAccountTestCase, raw
+from tests.unit.servers.jmap.jmap_case import RAW, JmapTestCase, basic
+from tests.unit.servers.jmap.push.push_clients import Listener
+from tests.unit.servers.jmap.sharing_case import SharedAccountTestCase, raw
 from tests.unit.servers.user_api.user_api_case import ANN, BOB
-
-
-class Listener:
-    """A client that listens."""
-
-    def __init__(self, test: JmapTestCase, query: str = "types=*&closeafter=no&ping=0", last: str = "") -> None:
-        self.protocol, self.transport = test.connect()
-        headers = {"Authorization": basic(), **({"Last-Event-ID": last} if last else {})}
-        self.protocol.dataReceived(request("GET", f"/jmap/events?{query}", key=None, headers=headers))
-        head, _, body = bytes(self.transport.value()).partition(b"\r\n\r\n")
-        self.status = int(head.split()[1])
-        self.last = ""
-        self.transport.clear()
-        self.transport.write(body)
-
-    def read(self) -> list[tuple[str, Any]]:
-        """Return the names and the data of the events since the last time."""
-        octets, text = self.transport.value(), b""
-        self.transport.clear()
-        while octets:
-            size, _, octets = octets.partition(b"\r\n")
-            text += octets[: int(size, 16)]
-            octets = octets[int(size, 16) + 2 :]
-        events = []
-        for block in text.decode().split("\n\n"):
-            fields = dict(line.split(": ", 1) for line in block.split("\n") if ": " in line)
-            self.last = fields.get("id", self.last)
-            if "data" in fields:
-                events.append((fields["event"], json.loads(fields["data"])))
-        return events
-
-    @property
-    def is_open(self) -> bool:
-        return not self.transport.disconnecting
-
-    def leave(self) -> None:
-        self.protocol.connectionLost(Failure(ConnectionDone()))
 
 
 class EventTests(JmapTestCase):

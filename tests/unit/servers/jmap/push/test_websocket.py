@@ -1,73 +1,13 @@
 """JMAP over WebSocket: requests, their answers and new states on one connection."""
 
-import json
-from typing import Any
-
-from twisted.internet.error import ConnectionDone
-from twisted.python.failure import Failure
-from wsproto.connection import CLIENT, Connection
-from wsproto.events import BytesMessage, CloseConnection, Event, Ping, Pong, TextMessage
+from wsproto.events import BytesMessage, CloseConnection, Ping, Pong, TextMessage
 
 from sora.auth.tickets import LIFETIME
 from sora.protocols.jmap.limits import JmapLimits
-from sora.servers.jmap.push.websocket import PIECE_SIZE, PING_INTERVAL
-from tests.unit.servers.admin_api.api_case import parse_responses, request
-from tests.unit.servers.jmap.jmap_case import CORE, MAIL, JmapTestCase, basic
-from tests.unit.servers.jmap.test_reading import RAW
+from sora.servers.jmap.push.websocket import PING_INTERVAL
+from tests.unit.servers.jmap.jmap_case import CORE, MAIL, RAW, JmapTestCase, basic
+from tests.unit.servers.jmap.push.push_clients import WebSocketClient
 from tests.unit.servers.user_api.user_api_case import ANN, PASSWORD
-
-HANDSHAKE = {
-    "Host": "mail.example.org",
-    "Connection": "keep-alive, Upgrade",
-    "Upgrade": "WebSocket",
-    "Sec-WebSocket-Key": "dGhlIHNhbXBsZSBub25jZQ==",
-    "Sec-WebSocket-Version": "13",
-    "Sec-WebSocket-Protocol": "jmap",
-}
-
-
-class WebSocketClient:
-    """A client with an open connection."""
-
-    def __init__(
-        self, test: JmapTestCase, *, query: str = "", authorization: str | None = None, **headers: str | None
-    ) -> None:
-        self.protocol, self.transport = test.connect()
-        given = {**HANDSHAKE, **({} if query else {"Authorization": authorization or basic()})}
-        given |= {name.replace("_", "-"): value for name, value in headers.items()}
-        sent = {name: value for name, value in given.items() if value is not None}
-        self.protocol.dataReceived(request("GET", f"/jmap/ws{query}", key=None, headers=sent))
-        head, _, body = bytes(self.transport.value()).partition(b"\r\n\r\n")
-        [self.answer] = parse_responses(head + b"\r\n\r\n")
-        self.status, self.headers = self.answer.status, self.answer.headers
-        self.transport.clear()
-        self.transport.write(body)
-        self.connection = Connection(CLIENT)
-        self.clock = test.clock
-        test.addCleanup(self.leave)
-
-    def send(self, *events: Event) -> None:
-        octets = b"".join(bytes(self.connection.send(event)) for event in events)
-        self.protocol.dataReceived(octets)
-        self.clock.pump([0] * (len(octets) // PIECE_SIZE))
-
-    def send_json(self, type: str, **members: Any) -> None:
-        self.send(TextMessage(json.dumps({"@type": type, **members})))
-
-    def events(self) -> list[Event]:
-        octets = bytes(self.transport.value())
-        self.transport.clear()
-        self.connection.receive_data(octets)
-        return list(self.connection.events())
-
-    def read(self) -> list[Any]:
-        """Return the messages since the last time."""
-        return [json.loads(event.data) for event in self.events() if isinstance(event, TextMessage)]
-
-    def leave(self) -> None:
-        if self.protocol.transport is not None:
-            self.protocol.connectionLost(Failure(ConnectionDone()))  # type: ignore[no-untyped-call]
-            self.protocol.transport = None
 
 
 class WebSocketTests(JmapTestCase):

@@ -3,9 +3,8 @@
 from typing import Any
 
 from sora.core.quota import QuotaLimits
-from tests.unit.servers.jmap.jmap_case import CORE, JmapTestCase
-from tests.unit.servers.jmap.push.test_events import Listener
-from tests.unit.servers.jmap.test_reading import RAW
+from tests.unit.servers.jmap.jmap_case import CORE, RAW, JmapTestCase
+from tests.unit.servers.jmap.push.push_clients import Listener
 from tests.unit.servers.user_api.user_api_case import ANN
 
 QUOTA = "urn:ietf:params:jmap:quota"

@@ -3,7 +3,7 @@
 from typing import Any
 
 from tests.unit.servers.jmap.jmap_case import JmapTestCase
-from tests.unit.servers.jmap.push.test_events import Listener
+from tests.unit.servers.jmap.push.push_clients import Listener
 from tests.unit.servers.user_api.user_api_case import ANN
 
 ALIAS = "ann.other@example.org"

@@ -7,8 +7,7 @@ import attrs
 
 from sora.config.outgoing import SubmissionSection
 from sora.storage.interfaces.identities import IdentitySettings
-from tests.unit.servers.jmap.jmap_case import JmapTestCase
-from tests.unit.servers.jmap.test_reading import RAW
+from tests.unit.servers.jmap.jmap_case import RAW, JmapTestCase
 from tests.unit.servers.user_api.user_api_case import ANN
 
 ASKED = b"Disposition-Notification-To: Bob <bob@example.org>\r\n" + RAW

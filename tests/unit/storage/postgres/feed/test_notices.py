@@ -23,7 +23,7 @@ from sora.core.events import (
     get_objects_feed_id,
 )
 from sora.storage.postgres.feed.notices import decode_notice, format_notice, parse_notices
-from tests.blocking_store import BlockingStore
+from tests.support.blocking_store import BlockingStore
 
 NOTICES = [
     ("announce('{7}', '{9}')", "7:9", MailboxChanged(7, 9)),

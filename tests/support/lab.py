@@ -19,11 +19,11 @@ from typing import Any, ClassVar
 import attrs
 from twisted.trial import unittest
 
-from tests.integration import warm
-from tests.integration.clients.programs import free_ports, run, wait_until_listening
-from tests.integration.package_resources import share_in_package
-from tests.integration.prepared import make_state
-from tests.needs import require
+from tests.support import warm
+from tests.support.needs import require
+from tests.support.package_resources import share_in_package
+from tests.support.prepared import make_state
+from tests.support.programs import free_ports, run, wait_until_listening
 
 STOP_TIMEOUT = 30.0
 LIMIT = 600.0

@@ -8,9 +8,9 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from tests.integration import warm
-from tests.integration.clients.programs import free_ports, wait_until_listening
-from tests.integration.once_per_run import make_once
+from tests.support import warm
+from tests.support.once_per_run import make_once
+from tests.support.programs import free_ports, wait_until_listening
 
 _CONFIGURATION = """
 [process]

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 from unittest import SkipTest
 
-from tests.host_guard import HOST_PATH, grant_program
+from tests.support.host_guard import HOST_PATH, grant_program
 
 _REASON_START: Final = "needs "
 BROWSERS: Final = ("chromium", "chromium-browser", "google-chrome", "chrome")

@@ -32,9 +32,9 @@ from sora.storage.postgres.connection.statement import Parameters, SqlStatement
 from sora.storage.postgres.feed.database_feed import CHANNEL, PostgresFeed
 from sora.storage.postgres.sql_store import StoragePolicy
 from sora.storage.postgres.store import PostgresStore
-from tests.blocking_database import BlockingConnection, WarmDatabase, get_result, open_database
-from tests.memory_objects import MemoryObjects
-from tests.uncached_reader import UncachedBodyReader
+from tests.support.blocking_database import BlockingConnection, WarmDatabase, get_result, open_database
+from tests.support.memory_objects import MemoryObjects
+from tests.support.uncached_reader import UncachedBodyReader
 
 
 class StoreReplaced(AssertionError):

@@ -15,10 +15,10 @@ from pathlib import Path
 from typing import Any
 
 from tests.contained import DIRECTORY_PREFIX
-from tests.host_guard import FIRST_TEST_PORT, PROGRAMS_VARIABLE
+from tests.support.host_guard import FIRST_TEST_PORT, PROGRAMS_VARIABLE
 
 BIN = Path(sys.executable).parent
-CHECKOUT = Path(__file__).parents[3]
+CHECKOUT = Path(__file__).parents[2]
 TIMEOUT = 60.0
 START_TIMEOUT = 60.0
 PORTS = range(FIRST_TEST_PORT, 32_000)

@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 
 from wsproto import ConnectionType, WSConnection, events
 
-from tests.faults.clients import ImapAnswer
+from tests.support.async_clients import ImapAnswer
 
 T = TypeVar("T")
 TIMEOUT = 60.0

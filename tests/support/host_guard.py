@@ -24,9 +24,9 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from tests.read_only_host import make_host_read_only
+from tests.support.read_only_host import make_host_read_only
 
-CHECKOUT: Final = Path(__file__).resolve().parents[1]
+CHECKOUT: Final = Path(__file__).resolve().parents[2]
 BASIC_PROGRAMS: Final = (
     *("sh", "bash", "env", "true", "false", "echo", "printf", "test", "sleep", "timeout", "setsid", "id", "uname"),
     *("cat", "cp", "mv", "rm", "ln", "ls", "mkdir", "rmdir", "mktemp", "touch", "chmod", "chown", "install", "stat"),
@@ -60,7 +60,7 @@ FIRST_TEST_PORT: Final = 20_000
 _OWN_ADDRESS: Final = re.compile(r"(::ffff:)?127\..*|::1?|0\.0\.0\.0|localhost|10\.77\.0\.\d+")
 """Loopback, and the network of `network_hosts.py`."""
 _WRITING_FLAGS: Final = os.O_WRONLY | os.O_RDWR | os.O_CREAT | os.O_TRUNC
-_REFUSAL: Final = "tests/host_guard.py refuses"
+_REFUSAL: Final = "tests/support/host_guard.py refuses"
 _granted_links: list[Path] = []
 
 

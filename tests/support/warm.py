@@ -18,8 +18,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import IO, Any
 
-from tests.integration.clients.programs import CHECKOUT, ProgramFailed
-from tests.integration.once_per_run import lock_shared_path
+from tests.support.once_per_run import lock_shared_path
+from tests.support.programs import CHECKOUT, ProgramFailed
 
 LIMIT = 300.0
 """Timeout in seconds for a program, generous enough for a busy machine."""
@@ -147,7 +147,7 @@ def _connect_once() -> socket.socket:
             path.chmod(0o600)
             listener.listen()
             subprocess.Popen(
-                [_template["python"], "-m", "tests.integration.warm_process", str(listener.fileno())],
+                [_template["python"], "-m", "tests.support.warm_process", str(listener.fileno())],
                 cwd=CHECKOUT,
                 env=_ENVIRONMENT,
                 stdin=subprocess.DEVNULL,

@@ -1,4 +1,4 @@
-"""The process that `warm` forks programs from: `python -m tests.integration.warm_process DESCRIPTOR`."""
+"""The process that `warm` forks programs from: `python -m tests.support.warm_process DESCRIPTOR`."""
 
 import atexit
 import contextlib
@@ -21,13 +21,13 @@ from twisted.plugin import getPlugins
 
 import sora
 from sora.app.processes import parsing_process
-from tests.host_guard import PROGRAMS_VARIABLE, install_guard
-from tests.integration.clients.programs import die_with_parent
+from tests.support.host_guard import PROGRAMS_VARIABLE, install_guard
+from tests.support.programs import die_with_parent
 
 PROGRAMS: Final = {
-    "make-accounts": "tests.integration.clients.make_accounts:main",
+    "make-accounts": "tests.support.make_accounts:main",
     "own-postgres": "tests.integration.embedded.postgres_owner:main",
-    "parse-messages": "tests.integration.warm_process:serve_parsing_orders",
+    "parse-messages": "tests.support.warm_process:serve_parsing_orders",
     "sora-admin": "sora.admin.cli:main",
     "twistd": "twisted.scripts.twistd:run",
 }

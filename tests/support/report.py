@@ -8,7 +8,7 @@ from typing import Any, Final, TextIO
 from twisted.python.failure import Failure
 from twisted.trial import reporter
 
-from tests.needs import explain_skips
+from tests.support.needs import explain_skips
 
 PROGRESS_SECONDS: Final = 20.0
 """The time between two lines of progress in a file or a pipe."""
