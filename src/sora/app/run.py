@@ -32,7 +32,7 @@ SOCKET_VARIABLE: Final = "NOTIFY_SOCKET"
 _log = Logger()
 
 
-def _exit_after_failed_start(_: object, reactor: Reactor) -> None:
+def _exit_after_failed_start(reactor: Reactor) -> None:
     """Exit with status 1 after an orderly stop, so that a supervisor sees the failure; twistd would return 0."""
     reactor.callWhenRunning(reactor.stop)
     # Exit functions run in reverse order. This one runs first, when twistd has nothing left to do.
@@ -119,7 +119,6 @@ def make_service(
     service.with_demo_account = with_demo_account
     if config is None and only is None and EXTRA_SERVER.name not in (ports or {}):
         service.extra_server = EXTRA_SERVER.name
-    service.ready.addErrback(_exit_after_failed_start, reactor)
     if uses_own_log:
         service.log_observer = server_log.observer()
     signals = SignalHandlers(
@@ -132,7 +131,7 @@ def make_service(
         },
     )
     signals.setServiceParent(service)  # type: ignore[no-untyped-call]
-    service.ready.addCallback(_announce_ready, service, reactor)
+    service.ready.addCallbacks(lambda _: _announce_ready(service, reactor), lambda _: _exit_after_failed_start(reactor))
     return service
 
 
@@ -148,7 +147,7 @@ def _log_configuration_source(config: Path | None, state: Path) -> None:
         _log.info("using the configuration file {file}", event="configuration-file", file=config)
 
 
-def _announce_ready(_: object, service: ServerService, reactor: Reactor) -> None:
+def _announce_ready(service: ServerService, reactor: Reactor) -> None:
     """Tell the service manager that the server is ready, and start to watch for a blocked reactor."""
     notify_ready()
     executable_memory.warn_of_failing_connections(service.configuration)

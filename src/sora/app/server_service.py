@@ -333,7 +333,7 @@ class ServerService(MultiService):
             self.nodes.start()
         except CancelledError:
             return
-        except SoraError as error:
+        except (SoraError, OSError) as error:
             complaints = error.complaints if isinstance(error, ConfigurationInvalid) else [str(error)]
             for complaint in complaints:
                 complaint = explain_taken_port(complaint, self.configuration, with_demo_account=self.with_demo_account)

@@ -256,7 +256,10 @@ def _describe_bind_error(address: Address, error: OSError) -> str:
     if isinstance(address, UnixAddress):
         # Either the socket or its missing folder could not be created.
         folder = Path(address.path).parent
-        problem = f"{folder} cannot be written to" if folder.is_dir() else f"the folder {folder} cannot be made"
+        closed = [one for one in folder.parents if os.path.isdir(one) and not os.access(one, os.X_OK)]
+        if closed:
+            return f"the account that serves may not enter {closed[0]}; allow that, or choose another folder"
+        problem = f"{folder} cannot be written to" if os.path.isdir(folder) else f"the folder {folder} cannot be made"
         return f"{problem} ({error.strerror or error}); make it and give it to the account that serves"
     if error.errno == errno.EACCES:
         return "not permitted (ports below 1024 need a privilege)"
