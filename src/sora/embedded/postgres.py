@@ -37,6 +37,7 @@ _RESTART_DELAY_FIRST: Final = 0.5
 """Seconds before the second attempt to restart a PostgreSQL that ended unexpectedly; the pause doubles each time."""
 _RESTART_DELAY_MAX: Final = 30.0
 _SOCKET_DIR_MAX: Final = 107 - len("/.s.PGSQL.5432")
+_SOCKET_FOLDER: Final = "run"
 _TEMPORARY_PREFIX: Final = "sora-"
 
 _SETTINGS: Final = {
@@ -74,10 +75,16 @@ class EmbeddedAddress(TypedDict):
 
 def find_running_server(state_dir: Path) -> EmbeddedAddress | None:
     """Return the address of the PostgreSQL that runs in a state directory, or None; for commands beside the server."""
-    lock = _find_postmaster(state_dir)
-    if lock is None or not lock.is_ready or lock.port != cluster_status.PORT:
+    data = find_data_directory(state_dir)
+    lock = None if data is None else cluster_status.read_lock(data)
+    if data is None or lock is None or not lock.is_ready or lock.port != cluster_status.PORT:
         return None
-    return EmbeddedAddress(socket_dir=lock.socket_dir, user=ROLE, dbname=ROLE)
+    # The path in the lock may be that of another container, or that of the original of a copied directory.
+    if cluster_status.is_listening(sockets := data.with_name(_SOCKET_FOLDER)):
+        return EmbeddedAddress(socket_dir=str(sockets), user=ROLE, dbname=ROLE)
+    # A directory with a long path has its socket elsewhere.
+    is_running = cluster_status.is_server_of(lock.pid, data)
+    return EmbeddedAddress(socket_dir=lock.socket_dir, user=ROLE, dbname=ROLE) if is_running else None
 
 
 def choose_wal_settings(disk_octets: int) -> dict[str, str]:
@@ -91,11 +98,6 @@ def find_data_directory(state_dir: Path) -> Path | None:
     """Return the data directory of a state directory, or None."""
     home = homes.find_home(state_dir.absolute())
     return home / "data" if home is not None else None
-
-
-def _find_postmaster(state_dir: Path) -> cluster_status.PostmasterLock | None:
-    data = find_data_directory(state_dir)
-    return cluster_status.find_postmaster(data) if data is not None else None
 
 
 class EmbeddedPostgres:
@@ -348,7 +350,7 @@ class EmbeddedPostgres:
         temporary = tempfile.gettempdir()
         with act_in(self._home):
             if self._socket_dir is None:
-                run = self._home / "run"
+                run = self._home / _SOCKET_FOLDER
                 short = len(os.fsencode(run)) <= _SOCKET_DIR_MAX and "," not in str(run)
                 self._socket_dir = run if short else Path(tempfile.mkdtemp(prefix=_TEMPORARY_PREFIX, dir=temporary))
             self._socket_dir.mkdir(mode=0o700, exist_ok=True)

@@ -3,6 +3,7 @@
 import contextlib
 import os
 import signal
+import socket
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
@@ -64,6 +65,15 @@ def read_lock(data: Path) -> PostmasterLock | None:
     if not socket_dir.startswith("/") or "," in socket_dir:
         socket_dir = ""
     return PostmasterLock(pid, port, socket_dir, lines[7].strip() if len(lines) > 7 else "starting")
+
+
+def is_listening(socket_dir: Path) -> bool:
+    """Return whether a server has its socket in a directory, even if its processes cannot be seen from here."""
+    with contextlib.suppress(OSError), act_in(socket_dir.parent), socket.socket(socket.AF_UNIX) as probe:
+        probe.setblocking(False)
+        probe.connect(str(socket_dir / f".s.PGSQL.{PORT}"))
+        return "," not in str(socket_dir)
+    return False
 
 
 def find_processes(data: Path) -> list[PostgresProcess]:

@@ -14,6 +14,7 @@ from sora.aio import sleep
 from sora.core.errors import ConfigurationInvalid
 from sora.embedded import binaries as programs
 from sora.embedded import home as homes
+from sora.embedded import status
 from sora.embedded import status as cluster
 from sora.embedded.postgres import find_running_server
 from tests.integration.embedded.embedded_states import ROOT, OwnerProcess, StateTests, ask, run
@@ -38,6 +39,10 @@ class EmbeddedTests(StateTests):
         self.assertEqual(settings, [("", "on", "UTF8", "on", "äö")])
         self.assertEqual(os.stat(at["socket_dir"]).st_mode & 0o777, 0o700)
         self.assertEqual(find_running_server(self.state), at)
+        # Another container sees none of its processes.
+        hidden = self.patch(status, "is_server_of", lambda *_: False)
+        self.assertEqual(find_running_server(self.state), at)
+        hidden.restore()
         await first.stop()
         self.assertIsNone(find_running_server(self.state))
         second = self.server()
