@@ -18,7 +18,7 @@ _TEMPLATE: Final = """\
 Description=sora mail store
 Wants=network-online.target
 After=network-online.target postgresql.service
-
+{mounts}
 [Service]
 # Started is what serves; bringing the database up to date may take minutes.
 Type=notify
@@ -51,7 +51,6 @@ PrivateTmp=yes
 PrivateDevices=yes
 UMask=0027
 
-ProtectClock=yes
 ProtectControlGroups=yes
 ProtectHostname=yes
 ProtectKernelLogs=yes
@@ -69,7 +68,7 @@ SystemCallFilter=@system-service
 SystemCallFilter=~@privileged
 # Sockets get the group that may connect.
 SystemCallFilter=@chown
-SystemCallErrorNumber=EPERM
+{clock}SystemCallErrorNumber=EPERM
 # The TLS client needs it: for Web Push, one-click unsubscribing, object stores, identity providers and relays.
 MemoryDenyWriteExecute=no
 
@@ -83,6 +82,11 @@ _BACKUPS_SETTING: Final = """\
 ReadWritePaths=-/var/backups
 """
 """Earlier versions wrote the unit without these lines."""
+_CLOCK_SETTING: Final = """\
+# It asks whether a time server corrects the clock, which ProtectClock= forbids. It lacks the capability to set it.
+SystemCallFilter=adjtimex clock_adjtime clock_adjtime64
+"""
+_MOUNTS_COMMENT: Final = "# It starts after the disk of the backups, and also without it.\n"
 _CHECK_TEMPLATE: Final = """\
 # A reload fails if the configuration has mistakes.
 ExecReload={programs}/sora-admin --config {config} config check
@@ -115,7 +119,8 @@ UMask=0077
 
 {confinement}SystemCallErrorNumber=EPERM
 """
-_CONFINEMENT: Final = _TEMPLATE[_TEMPLATE.index("ProtectClock=") : _TEMPLATE.index("# Sockets get the group")]
+_CLOCK_PROTECTION: Final = "ProtectClock=yes\n"
+_CONFINEMENT: Final = _TEMPLATE[_TEMPLATE.index("ProtectControlGroups=") : _TEMPLATE.index("# Sockets get the group")]
 _ROOT_BACKUP_TEMPLATE: Final = """\
 [Unit]
 Description=backup of sora
@@ -207,7 +212,7 @@ def make_backup_units(
     service = _BACKUP_TEMPLATE.format(
         command=make_backup_command(programs=programs, config=config, has_place=has_place),
         groups=make_group_setting(key_group) if key_group else "",
-        confinement=_CONFINEMENT,
+        confinement=_CLOCK_PROTECTION + _CONFINEMENT,
     )
     return {BACKUP_SERVICE: service, BACKUP_TIMER: _TIMER_TEXT, BACKUP_FAILURE_SERVICE: _FAILURE_TEXT}
 
@@ -229,13 +234,25 @@ def make_group_setting(key_group: str) -> str:
 
 
 def make_place_drop_ins(place: str | None) -> dict[str, str]:
-    """Return by file name the drop-in that lets the server write to `backup.place`; none if its unit allows that."""
+    """Return by file name the drop-in for the disk of `backup.place`; none if the server's unit covers that place."""
     from sora.recovery.backup.disks import make_write_setting
 
     if place is None or not place.startswith("/") or not place.isprintable():
         return {}
     setting = f"{make_write_setting(Path(place))}\n"
-    return {} if setting in _BACKUPS_SETTING else {PLACE_DROP_IN: _PLACE_DROP_IN_START + setting}
+    text = f"[Unit]\n{_order_after_mounts(Path(place))}{_PLACE_DROP_IN_START}{setting}"
+    return {} if Path(place) in (BACKUPS, BACKUPS.parent) else {PLACE_DROP_IN: text}
+
+
+def _order_after_mounts(place: Path) -> str:
+    """Return the lines that start a unit after the mounts on the way to a directory, without requiring them.
+
+    The names are escaped as systemd.unit(5) says. `WantsMountsFor=` needs a later systemd than Debian 12 has.
+    """
+    folders = [bytes(folder).strip(b"/") for folder in reversed([place, *place.parents][:-1])]
+    names = [re.sub(rb"^\.|[^\w:./]", lambda match: b"\\x%02x" % ord(match[0]), folder) for folder in folders]
+    units = " ".join(f"{name.decode().replace('/', '-')}.mount" for name in names)
+    return f"{_MOUNTS_COMMENT}After={units}\n"
 
 
 def make_package_units() -> dict[str, str]:
@@ -254,7 +271,14 @@ def make_unit(
         state_setting = f"ReadWritePaths={_quote_path(state)}"
     paths = {"programs": _quote_path(programs), "config": _quote_path(config)}
     check = _CHECK_TEMPLATE.format(**paths) if checks_reload else ""
-    return _TEMPLATE.format(**paths, place=state_setting, check=check, backups=_BACKUPS_SETTING)
+    return _TEMPLATE.format(
+        **paths,
+        place=state_setting,
+        check=check,
+        backups=_BACKUPS_SETTING,
+        mounts=_order_after_mounts(BACKUPS),
+        clock=_CLOCK_SETTING,
+    )
 
 
 def find_programs(text: str) -> Path | None:
@@ -272,7 +296,7 @@ def find_config(text: str) -> Path | None:
 def is_own_unit(text: str, key_group: str) -> bool:
     """Tell whether quickstart has written a unit, for any paths, and the operator has not changed it."""
     if text in (_TIMER_TEXT, _DOCTOR_TIMER_TEXT, _FAILURE_TEXT) or re.fullmatch(
-        f"{re.escape(_PLACE_DROP_IN_START)}.*\n", text
+        rf"(\[Unit\]\n{re.escape(_MOUNTS_COMMENT)}.*\n)?{re.escape(_PLACE_DROP_IN_START)}.*\n", text
     ):
         return True
     start = _START.search(text)
@@ -288,7 +312,9 @@ def is_own_unit(text: str, key_group: str) -> bool:
     ]
     for choice in (True, False):
         server = make_unit(programs=programs, config=config, state=state, checks_reload=choice)
-        own_texts += [server, server.replace(_BACKUPS_SETTING, "")]
+        former = server.replace(_order_after_mounts(BACKUPS), "").replace(_CLOCK_SETTING, "")
+        former = former.replace(_CONFINEMENT, _CLOCK_PROTECTION + _CONFINEMENT)
+        own_texts += [one.replace(lines, "") for one in (server, former) for lines in ("", _BACKUPS_SETTING)]
         for group in (key_group, None):
             own_texts += make_backup_units(programs=programs, config=config, has_place=choice, key_group=group).values()
     return text in own_texts

@@ -74,10 +74,23 @@ class BackupUnitTests(CliTestCase):
         drop_in.parent.mkdir()
         drop_in.write_text(unit.make_place_drop_ins("/former")[unit.PLACE_DROP_IN])
         places = {"/mnt/nas/sora": ["ReadWritePaths=-/mnt"], "/a 1%": ['ReadWritePaths="-/a 1%%"']}
-        for place, lines in (places | {"/var/backups/mail": [], "s3://backups": []}).items():
+        for place, lines in (
+            places | {"/var/backups/mail": ["ReadWritePaths=-/var/backups"], str(unit.BACKUPS): [], "s3://backups": []}
+        ).items():
             self.config.write_text(text.replace(str(unit.BACKUPS), place))
             files = plan.make_plan(self.site, None, PROGRAMS).files
             self.assertEqual([file.text.splitlines()[-1] for file in files if file.path == drop_in], lines)
+
+    def test_server_starts_after_the_mounts_of_the_backups_and_requires_none(self) -> None:
+        self.assertIn("After=var.mount var-backups.mount var-backups-sora.mount", unit.make_unit().splitlines())
+        (text,) = unit.make_place_drop_ins("/mnt/usb-disk ä").values()
+        self.assertIn(r"After=mnt.mount mnt-usb\x2ddisk\x20\xc3\xa4.mount", text.splitlines())
+        self.assertNotIn("Requires", text + unit.make_unit())
+
+    def test_quickstart_recognises_a_server_unit_that_may_not_ask_for_the_time_server(self) -> None:
+        lines = unit.make_unit().replace("ProtectControlG", "ProtectClock=yes\nProtectControlG").splitlines(True)
+        later = ("# It starts after", "After=var", "# It asks whether", "SystemCallFilter=adjtimex")
+        self.assertTrue(unit.is_own_unit("".join(line for line in lines if not line.startswith(later)), "_rspamd"))
 
     def test_quickstart_generates_a_valid_backup_encryption_key(self) -> None:
         written: dict[Path, Any] = {}
