@@ -40,6 +40,7 @@ NOT_STEPS = {
         "POST /affinity; DELETE /affinity; POST /cluster/leave; POST /proxy/backends/{backend}/drain; "
         "POST /proxy/backends/{backend}/maintenance; POST /proxy/backends/{backend}/undrain"
     ),
+    "ends a doubt that the steps end in the database; test_ordinary_events.py runs it": "confirm-clock",
     "concerns certificates, which no account owns": (
         "tls delete; tls import; tls renew; POST /certificates/{name}/renew; DELETE /certificates/{name}; "
         "PUT /certificates/{name}"

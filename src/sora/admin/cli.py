@@ -28,6 +28,7 @@ _COMMAND_LOCATIONS: Final = {
     "cluster": "commands.cluster:cluster",
     "completion": "commands.shell:completion",
     "config": "commands.config:config",
+    "confirm-clock": "commands.clock:confirm_clock",
     "connections": "commands.connections:connections",
     "credentials": "commands.credentials:credentials",
     "deliver": "commands.deliver:deliver",
@@ -140,6 +141,7 @@ _SUMMARIES: Final = {
         "auth-cache": "Show how many sign-ins are cached.",
         "uploader": "Show and retry uploads to the object store.",
         "extract": "Read the text in attachments for full-text search.",
+        "confirm-clock": "Let things expire again after a jump of the clock.",
         "describe": "Parse messages again that an earlier version has stored.",
     },
     "About this program": {

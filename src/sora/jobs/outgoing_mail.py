@@ -8,7 +8,7 @@ Failures have three scopes. A failed message is retried at growing intervals unt
 is paused for a short time, and never gets more than a few connections. While the relay cannot be reached, all mail
 waits. Only an attempt that reached another server counts.
 
-The copies for members of forwards stay inside sora. They pass neither the gate nor the relay, and wait for neither.
+Copies for members of forwards and reports for accounts stay inside sora. They wait for neither the gate nor the relay.
 """
 
 import random
@@ -41,6 +41,7 @@ from sora.core.errors import (
 from sora.core.events import OUTGOING_QUEUE
 from sora.jobs.worker import BackgroundWorker, compute_backoff
 from sora.mail.delivery.delivery_journal import DeliveryJournal
+from sora.mail.delivery.local_reports import ReportRouter
 from sora.mail.filtering.automatic_messages import (
     DeliveryFailure,
     is_delay_report_wanted,
@@ -73,7 +74,6 @@ from sora.storage.interfaces.outbox import (
     RememberedKey,
     get_destination,
 )
-from sora.storage.interfaces.submissions import SenderInactive
 
 log = Logger()
 
@@ -95,6 +95,10 @@ LIMIT_PAUSE: Final = 300.0
 MEMBER_PAUSE_MIN: Final = 1.0
 MEMBER_PAUSE_MAX: Final = 60.0
 """Seconds between attempts for a copy that waits for a move or for another cell. They grow with its age."""
+_HOLD_TEXT: Final = (
+    "The server was restored, and cannot tell whether this message had already been sent or cancelled."
+    " If the recipient still needs it, please send it again."
+)
 
 
 class OutgoingMailSender(BackgroundWorker):
@@ -107,6 +111,7 @@ class OutgoingMailSender(BackgroundWorker):
         bodies: BodyReader,
         *,
         gate: OutgoingGate,
+        reports: ReportRouter,
         trail: AuditTrail,
         clock: IReactorTime,
         hostname: str,
@@ -126,6 +131,8 @@ class OutgoingMailSender(BackgroundWorker):
         super().__init__("relay", clock=clock, interval=settings.worker_interval)
         self._outbox = outbox
         self._gate = gate
+        self._reports = reports
+        self._reported_holds: set[int] = set()
         self._trail = trail
         self._carrier = carrier
         self._spam_trainer = spam_trainer
@@ -279,6 +286,17 @@ class OutgoingMailSender(BackgroundWorker):
         metrics.RELAY_QUEUE.labels("processing").set(backlog.processing)
         metrics.RELAY_QUEUE.labels("failed").set(backlog.failed)
         metrics.RELAY_OLDEST.set(backlog.oldest)
+        if backlog.failed:
+            await self._report_held_mail()
+
+    async def _report_held_mail(self) -> None:
+        """Tell the authors of the messages that a restore has stopped."""
+        held = set(await self._outbox.list_held_submissions())
+        for id in sorted(held - self._reported_holds):
+            if (mail := await self._outbox.find_message(id)) is not None and is_failure_report_wanted(mail):
+                content = await self._read_content(mail) or mail.head
+                await self._report_once(mail, content, DeliveryFailure(_HOLD_TEXT, "5.3.0"), is_final=True)
+        self._reported_holds = held
 
     # ------------------------------------------------------------ one message
 
@@ -389,9 +407,7 @@ class OutgoingMailSender(BackgroundWorker):
                 why=reason,
             )
             if not self._may_wait(mail, error):
-                # An inactive account causes no mail at all, except that a stranger's message is returned.
-                is_silent = isinstance(error, SenderInactive) and mail.reason is not OutgoingReason.REDIRECT
-                await self._give_up(mail, content, DeliveryFailure(reason, "5.7.1"), is_silent=is_silent)
+                await self._give_up(mail, content, DeliveryFailure(reason, "5.7.1"))
                 return None
         await self._record_outcome(mail, "mark_failure", lambda: self._outbox.release([mail.id], pause, error=reason))
         return None
@@ -473,16 +489,23 @@ class OutgoingMailSender(BackgroundWorker):
     async def _report_if_late(self, mail: OutgoingMessage, content: bytes, error: CarrierPostponed) -> None:
         """Report once that a message has missed its time limit and is still being tried (RFC 2852 4.1.4, by-mode N)."""
         seconds_left = self._find_time_left(mail)
-        if seconds_left is None or seconds_left > 0 or mail.account is None or not is_delay_report_wanted(mail):
+        if seconds_left is not None and seconds_left <= 0 and is_delay_report_wanted(mail):
+            await self._report_once(mail, content, DeliveryFailure(str(error), "4.4.7", error.host), is_final=False)
+
+    async def _report_once(
+        self, mail: OutgoingMessage, content: bytes, trouble: DeliveryFailure, *, is_final: bool
+    ) -> None:
+        """Queue a report, unless any process has done so."""
+        if mail.account is None:
             return
-        trouble = DeliveryFailure(str(error), "4.4.7", error.host)
-        report = write_report(mail, content, trouble, host=self._hostname, now=self._now(), is_final=False)
-        once = RememberedKey(
-            mail.account,
-            make_remembered_key("late", str(mail.id), mail.created_at.isoformat()),
-            2 * self._settings.max_age,
-        )
-        await self._record_outcome(mail, "enqueue", lambda: self._outbox.add([attrs.evolve(report, once=once)]))
+        key = make_remembered_key("held" if is_final else "late", str(mail.id), mail.created_at.isoformat())
+        once = RememberedKey(mail.account, key, 2 * max(self._settings.max_age, self._settings.failed_retention))
+        report = write_report(mail, content, trouble, host=self._hostname, now=self._now(), is_final=is_final)
+
+        async def queue_report() -> None:
+            await self._outbox.add([await self._reports.route_report(mail, attrs.evolve(report, once=once))])
+
+        await self._record_outcome(mail, "enqueue", queue_report)
 
     async def _pause_relay(self, mail: OutgoingMessage, error: CarrierUnreachable, since: float) -> None:
         """Pause all mail, unless the relay has answered since this attempt began and so is only busy.
@@ -544,9 +567,11 @@ class OutgoingMailSender(BackgroundWorker):
             if is_failure_report_wanted(mail) and not is_silent
             else None
         )
-        await self._record_outcome(
-            mail, "mark_permanent_failure", lambda: self._outbox.give_up(mail.id, trouble.text, report)
-        )
+
+        async def record_failure() -> None:
+            await self._outbox.give_up(mail.id, trouble.text, report and await self._reports.route_report(mail, report))
+
+        await self._record_outcome(mail, "mark_permanent_failure", record_failure)
 
     async def _record_outcome(
         self, mail: OutgoingMessage, operation: str, change: Callable[[], Awaitable[object]]

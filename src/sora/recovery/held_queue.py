@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from typing import Final
 
+from sora.storage.interfaces.outbox import HOLD_REASON
 from sora.storage.postgres.store import PostgresStore
 
-HOLD_REASON: Final = "a restore cannot tell whether it has left or was cancelled"
 _LIST_WAITING: Final = """
 SELECT id FROM outbox WHERE failed_at IS NULL AND coalesce(account_id, 0) NOT IN (SELECT account_id FROM held_accounts)
 """

@@ -22,7 +22,15 @@ from sora.core.errors import AddressPassesOn, ConfigurationInvalid, NothingKept,
 from sora.core.events import EVERYONE_FEED_ID
 from sora.core.quota import QuotaRoom
 from sora.recovery.journal.fence import JournalFence
-from sora.recovery.states import Activity, DatabaseState, explain_state, find_state, is_allowed
+from sora.recovery.states import (
+    SHORT_WAIT,
+    Activity,
+    DatabaseState,
+    explain_state,
+    find_state,
+    is_allowed,
+    is_watching_for_rival,
+)
 from sora.storage.interfaces.accounts import AccountLocation, AddressLookup, LoginAccount, RecipientRow
 from sora.storage.interfaces.journal import JournalRecord
 from sora.storage.interfaces.objects import ObjectStore
@@ -43,6 +51,7 @@ class _HoldReason(Enum):
 
     DOUBT = "the database may have been restored, and the object store must answer to tell"
     WAITING = "after a restore or a fail-over, the database waits for its operator"
+    WATCHING = SHORT_WAIT
     OTHER_CELL = "the database of the address's cell may have been restored, and has not been checked yet"
 
 
@@ -189,7 +198,8 @@ class OwnDatabaseGate(StateGate):
                 record = attrs.evolve(record, is_checked=True)
         self._state = find_state(record)
         if not is_allowed(self._state, Activity.USE_ADDRESSES):
-            raise self._report_hold(_HoldReason.WAITING, explain_state(record) or "")
+            reason = _HoldReason.WATCHING if is_watching_for_rival(record) else _HoldReason.WAITING
+            raise self._report_hold(reason, explain_state(record) or "")
 
     async def _compare_with_journal(self, record: JournalRecord) -> JournalRecord:
         try:

@@ -15,6 +15,16 @@ LAG_MAX: Final = 300.0
 """Seconds from which health and `doctor` report that the journal is behind, as the alert `SoraJournalBehind` does."""
 PAUSE_MAX: Final = 60.0
 """Seconds without a running node after which a starting one takes the database for unchecked."""
+UNSTOPPED_WRITER: Final = (
+    "a server with another copy of this database uses the object store, or has not stopped cleanly. If this is a"
+    " clone, stop it: `sora-admin restore --rehearse` makes a safe copy. If the other server gives no sign of life,"
+    " this one goes on within two minutes. Otherwise stop that server, and run `sora-admin restore --replace --at"
+    " latest`"
+)
+"""The hold while a server watches for signs of life. Nodes of all releases recognise it by this text."""
+SHORT_WAIT: Final = (
+    "after an unclean stop, the server makes sure that no other copy of it runs; this ends by itself within two minutes"
+)
 _LATER_SCHEMA: Final = (
     "a newer version of sora has upgraded the database, so its journal is unreadable for this one, and only upgraded"
     " nodes write it: upgrade this node"
@@ -75,10 +85,17 @@ def find_state(record: JournalRecord) -> DatabaseState:
     return DatabaseState.LACKS_MAIL if record.lacks_mail else DatabaseState.WRITER
 
 
+def is_watching_for_rival(record: JournalRecord) -> bool:
+    """Return whether a database waits without proof, and goes on by itself unless another writer gives a sign."""
+    return record.hold == UNSTOPPED_WRITER and not (record.has_seen_rival or record.is_unfinished or record.place_hold)
+
+
 def explain_state(record: JournalRecord) -> str | None:
     """Return why a database is not simply the writer, and the commands that continue; None if it is."""
     if record.is_rehearsal and record.is_unfinished:
         return "`restore --rehearse` is not finished, or this server was started before its end: restart it afterwards"
+    if is_watching_for_rival(record):
+        return f"{SHORT_WAIT} of its start. If this is a clone, stop it, and use `sora-admin restore --rehearse`"
     return {
         DatabaseState.WAITING: (
             "a restore or an import is not finished: repeat its command, or run `sora-admin import-s3`"

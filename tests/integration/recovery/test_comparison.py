@@ -15,6 +15,7 @@ from sora.recovery.backup.ownership import claim_place, identify_store, leave_fo
 from sora.recovery.backup.place_check import PlaceCheck
 from sora.recovery.errors import BackupFailed
 from sora.recovery.journal import comparison, content, names, signs
+from sora.recovery.journal.claims import read_claim
 from sora.recovery.journal.comparison import HistoryComparison, compare_with_place, compare_with_store
 from sora.recovery.states import DatabaseState, explain_state
 from sora.storage.disk.object_store import DirectoryObjectStore
@@ -34,6 +35,8 @@ STORE_TABLE = [
     ("stop_cleanly move", comparison.SAME, WRITER),
     ("let_other_run", comparison.SAME, WRITER),
     ("move", comparison.STORE_IS_IN_USE, WRITER),
+    ("keep_store_private move", comparison.SAME, WRITER),
+    ("keep_store_private move let_other_run", comparison.STORE_IS_IN_USE, WAITING),
     ("move let_original_run", comparison.STORE_IS_IN_USE, WAITING),
     ("restart let_other_run", comparison.STORE_IS_IN_USE, WAITING),
     ("set_database_back", comparison.STORE_IS_AHEAD, WRITER),
@@ -51,8 +54,10 @@ PLACE_TABLE = [
     ("move let_original_run", comparison.PLACE_IS_IN_USE, WAITING),
     ("roll_host_back", comparison.PLACE_IS_AHEAD, WAITING),
     ("roll_host_back store_segment", comparison.PLACE_HAS_PARTED, WAITING),
-    ("lose_claim restart", comparison.PLACE_IS_TAKEN, WAITING),
-    ("lose_claim", comparison.PLACE_IS_TAKEN, WRITER),
+    ("lose_claim restart", comparison.SAME, WRITER),
+    ("lose_claim", comparison.SAME, WRITER),
+    ("let_successor_write restart", comparison.PLACE_IS_TAKEN, WAITING),
+    ("let_successor_write", comparison.PLACE_IS_TAKEN, WRITER),
 ]
 
 
@@ -122,6 +127,14 @@ class ComparisonCase(FollowingCase):
     async def lose_claim(self) -> None:
         await identify_store(self.stored, anew=True)
 
+    async def let_successor_write(self) -> None:
+        await self.lose_claim()
+        self.foreign_key = names.SegmentName(names.JournalPosition(500), None, 1.0).key
+        await self.copies.put(self.foreign_key, b"")
+
+    async def keep_store_private(self) -> None:
+        self.store.journal.has_private_store = True
+
     def sign_in(self) -> None:
         self.sql("INSERT INTO sessions SELECT 'phone', account_id, id, '', '', now(), 'infinity' FROM secrets")
 
@@ -167,6 +180,14 @@ class StoreComparisonTests(ComparisonCase):
     def test_tables_have_every_result(self) -> None:
         results = {value for value in vars(comparison).values() if isinstance(value, HistoryComparison)}
         self.assertEqual({result for _, result, _ in STORE_TABLE + PLACE_TABLE}, results)
+
+    async def test_wait_says_that_it_ends_by_itself_until_another_writer_is_seen(self) -> None:
+        await self.move()
+        await self.assert_state(WAITING)
+        self.assertIn("ends by itself", explain_state(await self.store.journal.read_record()))
+        await self.let_original_run()
+        await self.run_watch()
+        self.assertIn("restore --replace", explain_state(await self.store.journal.read_record()))
 
     async def reconnect_running_node(self) -> None:
         """Run a round of a node that knew the writer before the database's last start."""
@@ -297,19 +318,17 @@ class PlaceComparisonTests(ComparisonCase):
         self.sql("UPDATE outbox SET next_at = now()")
         return [message.recipient.partition("@")[0] for message in await self.store.outbox.claim(10, 600.0)]
 
-    async def test_earlier_sessions_and_submissions_wait_for_the_place(self) -> None:
+    async def test_only_earlier_submissions_wait_for_the_place(self) -> None:
         self.sign_in()
         for name in ("earlier", "urgent"):
             await self.send_later(name, self.ann)
         await self.restart()
         await self.start_without_place()
         await self.send_later("new", self.ann)
-        self.sql("INSERT INTO sessions SELECT 'new', account_id, id, '', '', now(), 'infinity' FROM secrets")
         # A further worker starts.
         await self.start_without_place()
         self.assertEqual(await self.claim_recipients(), ["new"])
-        self.assertIsNone(await self.store.sessions.find(self.ann, "phone"))
-        self.assertIsNotNone(await self.store.sessions.find(self.ann, "new"))
+        self.assertIsNotNone(await self.store.sessions.find(self.ann, "phone"))
         _, urgent, _ = await self.store.outbox.list_messages()
         self.assertIn("relay retry", urgent.error)
         await self.store.outbox.retry([urgent.id])
@@ -318,14 +337,65 @@ class PlaceComparisonTests(ComparisonCase):
         self.assertEqual(await self.claim_recipients(), ["earlier"])
         self.assertIsNotNone(await self.store.sessions.find(self.ann, "phone"))
 
-    async def test_place_that_is_left_before_it_answers_revives_nothing(self) -> None:
+    async def test_place_that_is_left_before_it_answers_ends_no_session_and_fails_no_mail(self) -> None:
         self.sign_in()
         await self.send_later("earlier", self.ann)
         await self.restart()
         await self.start_without_place()
         await leave_former_place(self.store, "another")
+        self.assertIsNotNone(await self.store.sessions.find(self.ann, "phone"))
+        self.assertEqual(await self.claim_recipients(), ["earlier"])
+
+    async def test_submission_leaves_within_ten_minutes_of_the_first_start_without_the_place(self) -> None:
+        await self.send_later("earlier", self.ann)
+        for recipients in ([], ["earlier"]):
+            await self.restart()
+            with capturedLogs() as events:
+                await self.start_without_place()
+            self.assertIn("start-without-place", [event.get("event") for event in events])
+            self.assertLess(await self.store.outbox.find_next_due(), 600)
+            self.sql("UPDATE journal_watch SET doubted_at = doubted_at - interval '5 minutes', skipped_by = NULL")
+            self.assertEqual(await self.claim_recipients(), recipients)
+
+    async def test_starts_with_a_clock_that_is_years_off_skip_different_numbers_below_six_million(self) -> None:
+        uids = []
+        for hours, copy in [(20_000, await self.copy_database()), (20_001, await self.copy_database())]:
+            await self.use_database(copy)
+            self.sql("UPDATE journal_watch SET visited_at = now() + make_interval(hours => %s)", (hours,))
+            await self.start_without_place()
+            uids.append(await self.deliver("new"))
+        self.assertGreater(uids[1], uids[0] + 30_000)
+        self.assertLess(uids[1], 6_000_000)
+
+    async def test_hold_outlasts_an_outage_of_the_place_and_ends_with_the_foreign_segments(self) -> None:
+        self.sign_in()
+        await self.let_successor_write()
+        await self.restart()
+        await self.check_row(comparison.PLACE_IS_TAKEN, WAITING)
+        await self.copies.delete([self.foreign_key])
+        outage = self.patch(self.repository, "open", lambda: fail(ObjectStoreUnavailable()))
+        await self.make_follower().step()
+        await self.assert_state(WAITING)
+        outage.restore()
+        await self.make_follower().step()
+        await self.assert_state(WRITER)
         self.assert_signed_out()
-        self.assertEqual(await self.claim_recipients(), [])
+
+    async def test_clone_keeps_waiting_while_its_original_restarts(self) -> None:
+        await self.move()
+        await self.let_original_run()
+        await self.check_row(comparison.PLACE_IS_IN_USE, WAITING)
+        await self.stop_cleanly()
+        await self.make_follower().step()
+        await self.assert_state(WAITING)
+
+    async def test_start_ends_a_hold_that_the_previous_release_has_recorded_for_a_token(self) -> None:
+        self.sign_in()
+        await self.lose_claim()
+        await self.store.journal.record_place_check(self.describe_place().name, "another server has taken this place")
+        await self.make_check().check_at_start()
+        await self.assert_state(WRITER)
+        self.assertIsNotNone(await self.store.sessions.find(self.ann, "phone"))
 
     async def test_snapshot_that_starts_without_the_place_uses_no_uid_again_and_a_restore_joins_both(self) -> None:
         await self.roll_host_back()
@@ -405,7 +475,7 @@ class PlaceComparisonTests(ComparisonCase):
         for _ in range(2):
             await self.lose_claim()
             await claim_place(self.store, self.stored, self.copies)
-            self.assertEqual(await compare_with_place(self.stored, self.copies), comparison.SAME)
+            self.assertEqual((await read_claim(self.copies)).token, await identify_store(self.stored))
 
     async def test_backup_replaces_an_archived_body_and_says_so(self) -> None:
         await self.deliver("large", is_uploaded=True)

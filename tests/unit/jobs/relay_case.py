@@ -13,6 +13,7 @@ from sora.config.outgoing import RelayQueueSection
 from sora.core.errors import SoraError
 from sora.jobs.outgoing_mail import OutgoingMailSender
 from sora.mail.delivery.delivery_journal import DeliveryJournal
+from sora.mail.delivery.local_reports import ReportRouter
 from sora.mail.outgoing_gate import OutgoingGate
 from sora.storage.interfaces.carrier import CarrierAccepted, OutgoingLetter
 from sora.storage.interfaces.forwards import MemberCopy
@@ -52,6 +53,7 @@ class RelayTestCase(SynchronousTestCase):
         self.account = self.successResultOf(self.store.accounts.create("a@example.org", "", [NewMailbox("INBOX")]))
         self.carrier = FakeCarrier()
         self.journal = DeliveryJournal(self.store.deliveries, Clock())
+        self.stored: list[tuple[MemberCopy, bytes]] = []
         self.member_errors: list[SoraError] = []
         """What the next attempts for copies for members raise."""
         self.make()
@@ -59,6 +61,7 @@ class RelayTestCase(SynchronousTestCase):
     async def send_member_copy(self, copy: MemberCopy, content: bytes) -> None:
         if self.member_errors:
             raise self.member_errors.pop(0)
+        self.stored.append((copy, content))
 
     def make(
         self,
@@ -74,6 +77,7 @@ class RelayTestCase(SynchronousTestCase):
             self.carrier if carries else None,
             UncachedBodyReader(self.store.bodies, MemoryObjects(self.clock)),
             trail=self.store.audit_trail,
+            reports=ReportRouter(self.store.accounts, self.store.outbox, "mx.example.org"),
             gate=OutgoingGate(
                 self.store.accounts,
                 self.store.submissions,

@@ -10,7 +10,7 @@ from twisted.trial import unittest
 
 from sora import aio
 from sora.config.storage import CleanupSection
-from sora.jobs import worker
+from sora.jobs import clock_watch, worker
 from sora.jobs.clock_watch import REPAIR_INTERVAL, ClockWatcher
 from sora.jobs.collect import Collector
 from sora.storage.interfaces.accounts import AccountStatus
@@ -35,6 +35,7 @@ class ClockJumpTests(unittest.SynchronousTestCase):
         )
         self.patch(self.store.database_clock, "_database", with_monotonic)
         self.patch(worker, "datetime", SimpleNamespace(now=lambda _: self.read_state().now))
+        self.patch(clock_watch, "read_confirmed_time", lambda: None)
         self.watcher = ClockWatcher(self.store.database_clock, clock=self.monotonic)
         self.run_for(0)
 
@@ -82,6 +83,30 @@ class ClockJumpTests(unittest.SynchronousTestCase):
         self.run_for(12 * DAY)
         self.assertTrue(self.survives_cleanup())
         self.run_for(DAY)
+        self.assertFalse(self.survives_cleanup())
+
+    def test_time_server_ends_the_doubt_only_if_it_agrees_with_the_database(self) -> None:
+        self.delete_account()
+        self.patch(clock_watch, "read_confirmed_time", lambda: self.wall.seconds() - YEAR)
+        self.jump(YEAR)
+        self.assertTrue(self.survives_cleanup())
+        self.patch(clock_watch, "read_confirmed_time", self.wall.seconds)
+        self.run_for(20)
+        self.assertFalse(self.survives_cleanup())
+
+    def test_time_server_that_corrects_a_slow_clock_shortens_no_grace_period(self) -> None:
+        self.jump(-YEAR)
+        self.delete_account()
+        self.patch(clock_watch, "read_confirmed_time", self.wall.seconds)
+        self.jump(YEAR)
+        self.assertTrue(self.read_state().is_trusted)
+        self.assertTrue(self.survives_cleanup())
+
+    def test_host_that_sleeps_every_night_purges_deleted_accounts(self) -> None:
+        self.delete_account()
+        for _ in range(15):
+            self.run_for(10 * HOUR)
+            self.jump(14 * HOUR)
         self.assertFalse(self.survives_cleanup())
 
     def test_small_corrections_and_long_outages_of_the_database_are_no_jumps(self) -> None:

@@ -27,7 +27,7 @@ from sora.storage.interfaces.carrier import (
 from sora.storage.interfaces.deliveries import DeliveryFate, DeliveryQuery
 from sora.storage.interfaces.forwards import ForwardTarget, MemberCopy
 from sora.storage.interfaces.model import NewMailbox
-from sora.storage.interfaces.outbox import DsnOptions, NewOutgoing, OutboxState, OutgoingReason
+from sora.storage.interfaces.outbox import HOLD_REASON, DsnOptions, NewOutgoing, OutboxState, OutgoingReason
 from tests.contract.mail import message, new_body
 from tests.contract.outbox import outgoing
 from tests.support.long import long_test
@@ -120,12 +120,12 @@ class RelayTests(RelayTestCase):
 
     def test_deferred_outgoing_mail_is_retried_with_backoff_and_finally_bounced(self) -> None:
         self.carrier.answer = lambda _: fail(CarrierPostponed("451 later", "4.3.0"))
-        self.add()
+        self.add(sender="z@example.com")
         for pause, count in ((59.0, 1), (1.0, 2), (299.0, 2), (1.0, 4)):
             self.clock.advance(pause)
             self.relay.wake()
             self.assertEqual(len(self.carrier.letters), count)
-        self.assertEqual([one.recipient for one in self.carrier.letters[2:]], ["b@example.net", "a@example.org"])
+        self.assertEqual([one.recipient for one in self.carrier.letters[2:]], ["b@example.net", "z@example.com"])
         failed, _ = self.queue()
         self.assertEqual((failed.state, failed.error), (OutboxState.FAILED, "given up: 451 later"))
 
@@ -135,10 +135,10 @@ class RelayTests(RelayTestCase):
             if letter.sender
             else succeed(CarrierAccepted("x"))
         )
-        self.add(head=b"Subject: Lunch\r\n\r\nbody\r\n", dsn_options=DsnOptions(envid="e1"))
+        self.add(sender="z@example.com", head=b"Subject: Lunch\r\n\r\nbody\r\n", dsn_options=DsnOptions(envid="e1"))
         self.relay.wake()
         told = self.carrier.letters[1]
-        self.assertEqual((told.sender, told.recipient), ("", "a@example.org"))
+        self.assertEqual((told.sender, told.recipient), ("", "z@example.com"))
         report = message_from_bytes(told.content, policy=policy.default)
         self.assertEqual((report.get_content_type(), report["auto-submitted"]), ("multipart/report", "auto-replied"))
         text, status, returned = report.iter_parts()  # type: ignore[attr-defined]
@@ -167,7 +167,7 @@ class RelayTests(RelayTestCase):
 
     def test_queued_mail_is_given_up_after_the_maximum_age(self) -> None:
         self.carrier.answer = lambda _: fail(CarrierPostponed("451 later"))
-        self.add(lifetime=30.0)
+        self.add(sender="z@example.com", lifetime=30.0)
         self.clock.advance(61.0)
         self.relay.wake()
         self.assertEqual(self.queue()[0].state, OutboxState.FAILED)
@@ -373,7 +373,7 @@ class RelayTests(RelayTestCase):
             fail(CarrierPostponed("451 later")) if letter.sender else succeed(CarrierAccepted("x"))
         )
         for notify in (None, "FAILURE"):
-            self.add(dsn_options=DsnOptions(by="70;N", notify=notify))
+            self.add(sender="z@example.com", dsn_options=DsnOptions(by="70;N", notify=notify))
         for _ in range(2_000):
             self.clock.advance(1.0)
         (told,) = [one for one in self.carrier.letters if not one.sender]
@@ -384,13 +384,48 @@ class RelayTests(RelayTestCase):
             fail(CarrierPostponed("451 later")) if letter.sender else succeed(CarrierAccepted("x"))
         )
         for mode in "RN":
-            self.add(recipient=f"{mode}@example.com", dsn_options=DsnOptions(by=f"70;{mode}"))
+            self.add(sender="z@example.com", recipient=f"{mode}@example.com", dsn_options=DsnOptions(by=f"70;{mode}"))
         for _ in range(100):
             self.clock.advance(1.0)
             self.relay.wake()
         returned, goes_on = self.queue()
         self.assertEqual((returned.state, goes_on.state), (OutboxState.FAILED, OutboxState.PENDING))
         self.assertIn(b"Status: 5.4.7", self.carrier.letters[-1].content)
+
+
+class LocalReportTests(RelayTestCase):
+    def list_readers(self) -> list[str]:
+        return [target.address for copy, _ in self.stored for target in copy.targets]
+
+    def submit(self, sender: str = "a@example.org") -> None:
+        self.add(reason=OutgoingReason.SUBMISSION, sender=sender, head=f"From: {sender}\r\n\r\n".encode())
+
+    def test_reports_for_an_account_do_not_take_the_relay_that_refuses_all_mail(self) -> None:
+        self.carrier.answer = lambda _: fail(CarrierRefused("554 unknown client"))
+        self.submit()
+        self.add(sender="a@example.org")
+        self.assertEqual((self.sent_to(), self.list_readers()), (["b@example.net"] * 2, ["a@example.org"] * 2))
+        self.assertIn(b"554 unknown client", self.stored[0][1])
+        self.assertEqual([copy.is_only_copy for copy, _ in self.stored], [False, True])
+
+    def test_author_gets_the_report_although_another_account_has_the_address_now(self) -> None:
+        self.successResultOf(self.store.accounts.create("sales@example.org", "", [NewMailbox("INBOX")]))
+        self.submit("sales@example.org")
+        self.assertEqual((self.sent_to(), self.list_readers()), ([], ["a@example.org"]))
+
+    def test_author_is_told_once_of_a_message_that_a_restore_has_held_and_a_retry_keeps_its_time(self) -> None:
+        self.carrier.answer = lambda _: fail(CarrierUnreachable("down"))
+        self.submit()
+        self.store.sql("UPDATE outbox SET next_at = now() + interval '1 day'")
+        [scheduled] = self.queue()
+        self.successResultOf(self.store.outbox.give_up(scheduled.id, HOLD_REASON))
+        for _ in range(2):
+            self.make()
+            self.clock.pump([0, 60])
+        self.assertEqual(self.list_readers(), ["a@example.org"])
+        self.assertIn(b"was restored", self.stored[0][1])
+        self.successResultOf(self.store.outbox.retry([scheduled.id]))
+        self.assertEqual([one.next_at for one in self.queue()], [scheduled.next_at])
 
 
 class MemberCopyTests(RelayTestCase):

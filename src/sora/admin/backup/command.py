@@ -49,9 +49,7 @@ def choose_place(configuration: "Configuration", given: str | None, option: str)
     callback=make_callback(parse_retention),
     help="Then delete backups that are older than this: 30d. The last one stays. Default: backup.keep.",
 )
-@click.option(
-    "--new-place", is_flag=True, help="Begin again in a place whose backups are gone, or take it back from a copy."
-)
+@click.option("--new-place", is_flag=True, help="Begin on a new or emptied disk, or take the place back from a copy.")
 @json_option
 @pass_invocation
 def backup(invocation: Invocation, /, *, place: str | None, keep: float | None, new_place: bool, as_json: bool) -> None:
@@ -104,9 +102,12 @@ async def _make_backup(
     from sora.admin.backup.host_files import collect_host_files
     from sora.app.wiring.backups import BUCKET_SCHEME
     from sora.app.wiring.storage import open_for_administration
+    from sora.recovery.backup.copying import DAMAGED, MISSING
     from sora.recovery.backup.create import VERIFY_DAYS, BackupRun, BackupSource, run_alone
     from sora.recovery.database import pin_primary, read_history
     from sora.recovery.errors import BackupFailed
+    from sora.recovery.journal.signs import WriterSigns
+    from sora.recovery.known_damage import record_damage
     from sora.recovery.restore.from_backup import report_damages
     from sora.storage.interfaces.backups import BackupRecord
     from sora.storage.interfaces.objects import BucketFull
@@ -130,13 +131,15 @@ async def _make_backup(
     objects = open_mail_objects(configuration, reactor, closers)
     warnings = await _check_for_old_copy(storage, had_backups=had_backups)
     files = collect_host_files(configuration, config) if repository.is_encrypted and config is not None else None
+    is_followed = location == configuration.followed_place
     source = BackupSource(
         database=database,
         objects=objects,
         sealing_keys=list(configuration.storage.sealing.decode_keys().values()),
         files=files.encode() if files is not None else None,
         missing_files=tuple(files.problems) if files is not None else (),
-        is_followed=location == configuration.followed_place,
+        is_followed=is_followed,
+        signs=WriterSigns(storage.store.journal, repository.objects, "place") if is_followed else None,
     )
     verify_days = section.verify_days or (VERIFY_DAYS if location.startswith(BUCKET_SCHEME) else None)
     run = BackupRun(source, repository, reactor, progress.show_step, keep=keep, verify_days=verify_days)
@@ -152,6 +155,8 @@ async def _make_backup(
                 f"no space is left in {location}: enlarge it, or delete backups with a shorter --keep"
             ) from None
     new_backup = outcome.backup
+    damages = [one.content for one in (*outcome.lost, *outcome.only_in_backup) if one.kind in (DAMAGED, MISSING)]
+    await record_damage(storage.store, [content.body for content in damages if content.body is not None])
     lost, unavailable = await report_damages(outcome.lost, database, reactor)
     missing = [*lost, *unavailable, *(files.problems if files else [])]
     lost_on_server, unavailable_on_server = await report_damages(outcome.only_in_backup, database, reactor)

@@ -2,6 +2,7 @@
 
 import os
 import sys
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, TypedDict, Unpack
@@ -202,10 +203,23 @@ def _check_backup(request: RestoreRequest) -> None:
 def _restore_bodies(request: RestoreRequest) -> None:
     async def work(backups: OpenBackups) -> "tuple[Backup, BackupRestoreResult]":
         choice = await backups.choose()
-        return choice.source.backup, await backups.make_run(choice).restore_bodies()
+        result = await backups.make_run(choice).restore_bodies()
+        await _forget_repaired_damage(backups)
+        return choice.source.backup, result
 
     backup, result = request.run(work)
     report_restore(request.as_json, backup, result, f"the bodies of backup {backup.name} are restored")
+
+
+async def _forget_repaired_damage(backups: OpenBackups) -> None:
+    """Update the health at once. If the database cannot be used now, a server does that within an hour."""
+    from sora.app.wiring.storage import open_for_administration
+    from sora.recovery.restore.verification import BodyVerifier
+
+    with suppress(SoraError):
+        storage = await open_for_administration(backups.configuration, backups.reactor)
+        backups.closers.append(storage.close)
+        await BodyVerifier(storage.store, storage.objects, reactor=backups.reactor).forget_repaired()
 
 
 def _restore_everything(request: RestoreRequest, *, replace: bool, is_rehearsal: bool, is_dry_run: bool) -> None:

@@ -240,7 +240,7 @@ async def _check_cells(caller: AdministrationCaller) -> tuple[Status, str]:
 
 async def _check_clock(caller: AdministrationCaller) -> tuple[Status, str]:
     doubt = (await caller.services.store.database_clock.read_state()).describe_doubt(caller.current_time)
-    return (Status.DEGRADED, doubt) if doubt else (Status.HEALTHY, "the clock has not jumped within a day")
+    return (Status.DEGRADED, doubt) if doubt else (Status.HEALTHY, "the clock is trusted")
 
 
 async def _check_sign_ins(caller: AdministrationCaller) -> tuple[Status, str]:

@@ -95,11 +95,11 @@ async def check_storage(caller: AdministrationCaller, command: CheckPart) -> Che
     """Check one part of the database and the object store. Use `next_after` for the next part, until it is null.
 
     Every counter and reference in the database is recounted, every body is looked for in the object store, and objects
-    older than a day that no body names are listed. Nothing is changed.
+    older than a day that no body names are listed. Nothing is repaired; damaged bodies then show in the health.
     """
     check = make_storage_check(caller, contents=command.contents)
     findings, position = await _check_part(caller, check, command)
-    return _make_part_answer(check, [(finding, False) for finding in findings], position)
+    return await _finish_part(caller, check, [(finding, False) for finding in findings], position)
 
 
 @OPERATIONS.add("POST", "/check", in_domain=False)
@@ -111,12 +111,18 @@ async def repair_storage(caller: AdministrationCaller, command: RepairPart) -> C
         await check.give_up_declined_mail()
     findings, position = await _check_part(caller, check, command)
     mended = [(finding, await check.repair(finding, discard_orphans=command.discard_orphans)) for finding in findings]
-    return _make_part_answer(check, mended, position)
+    return await _finish_part(caller, check, mended, position)
 
 
-def _make_part_answer(
-    check: "StorageCheck", results: list[tuple[CheckFinding, bool]], position: str | None
+async def _finish_part(
+    caller: AdministrationCaller, check: "StorageCheck", results: list[tuple[CheckFinding, bool]], position: str | None
 ) -> CheckedPart:
+    """Record the damage that remains, and return the answer."""
+    from sora.recovery.known_damage import record_damage
+
+    kinds = ("object-missing", "object-size", "object-hash")
+    damaged = [finding.ids[0] for finding, repaired in results if finding.kind in kinds and not repaired]
+    await record_damage(caller.services.store, damaged)
     findings = tuple(
         ReportedFinding(finding.kind, finding.where, finding.detail, finding.ids, repaired)
         for finding, repaired in results

@@ -18,6 +18,7 @@ from sora.jobs.hand_overs import HandOverReceiver
 from sora.jobs.outgoing_mail import OutgoingMailSender
 from sora.jobs.worker import BackgroundWorker
 from sora.mail.delivery.deliver import DUPLICATE_WINDOW
+from sora.mail.delivery.local_reports import ReportRouter
 from sora.mail.delivery.member_copies import MemberCourier
 from sora.relay.http import HttpCarrier, SpamTrainer
 from sora.storage.interfaces.carrier import MailCarrier
@@ -49,6 +50,7 @@ def make_relay_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
         carrier,
         services.storage.bodies,
         gate=services.make_outgoing_gate(),
+        reports=ReportRouter(store.accounts, store.outbox, services.hostname),
         trail=store.audit_trail,
         clock=reactor,
         hostname=services.hostname,

@@ -29,13 +29,14 @@ from sora.app.wiring.state_directory import require_state
 from sora.config.host_role import HostRole, find_host_role, make_proxy_refusal
 from sora.config.model import Configuration
 from sora.core.errors import ConfigurationInvalid, DatabaseUnavailable, SoraError
-from sora.core.ids import MailboxId
+from sora.core.ids import BodyId, MailboxId
 from sora.mail.reading.body_reader import CachedBodyReader
 from sora.mail.reading.part_reader import run_at_once
 from sora.mail.texts.text_reader import TextReader
 from sora.recovery.backup.ownership import leave_former_place
 from sora.recovery.journal.fence import JournalFence
-from sora.recovery.journal.signs import name_site
+from sora.recovery.journal.site import has_private_store, name_site
+from sora.recovery.known_damage import DamageRecorder
 from sora.recovery.state_gate import OtherCellGate, OwnDatabaseGate
 from sora.recovery.states import PAUSE_MAX, list_rehearsal_complaints
 from sora.storage.disk.cache import INLINE_MAX, SegmentCache
@@ -150,14 +151,25 @@ class OpenStorage:
         """Reads bodies from the caches, PostgreSQL and the object store. Raises as `objects`."""
         memory_max = self.configuration.local_cache.memory if self.is_serving else 0
         reader = CachedBodyReader(
-            self.store.bodies, self.objects, self.cache, clock=self._reactor, memory_max=memory_max
+            self.store.bodies,
+            self.objects,
+            self.cache,
+            clock=self._reactor,
+            memory_max=memory_max,
+            on_damage=self._on_damage,
         )
         self.closers.append(partial(maybeDeferred, reader.close))
         return reader
 
+    @cached_property
+    def _on_damage(self) -> Callable[[BodyId], None]:
+        return DamageRecorder(self.store).add_body
+
     def make_bulk_reader(self) -> CachedBodyReader:
         """Return a reader for bodies that no client has asked for, which fills no cache."""
-        return CachedBodyReader(self.store.bodies, self.objects, clock=self._reactor, memory_max=0)
+        return CachedBodyReader(
+            self.store.bodies, self.objects, clock=self._reactor, memory_max=0, on_damage=self._on_damage
+        )
 
     @cached_property
     def parsing(self) -> "ParsingPool":
@@ -223,8 +235,8 @@ class OpenStorage:
             self.cells.doubts_addresses = True
 
     def _add_gate(self, *, needs_journal: bool) -> OwnDatabaseGate:
-        embedded_state = self.configuration.embedded.state.absolute() if self.configuration.database is None else None
-        self.store.journal.site = name_site(self.database, embedded_state)
+        self.store.journal.site = name_site(self.configuration, self.database)
+        self.store.journal.has_private_store = has_private_store(self.configuration)
         make_gate = partial(
             OwnDatabaseGate,
             store=self.store,

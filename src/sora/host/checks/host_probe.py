@@ -1,6 +1,5 @@
 """Examines this host: ports, certificates, disk space, clock and Postfix's queue. All functions may block."""
 
-import ctypes
 import http.client
 import json
 import os
@@ -19,6 +18,7 @@ from typing import Any, Final
 import attrs
 from cryptography import x509
 
+from sora.core.kernel_clock import lacks_time_server
 from sora.host.setup import dkim_keys, host, root_alias, sender_rewriting, smarthost
 from sora.host.setup.certificate import is_self_made, is_valid_for
 from sora.host.setup.postfix import REPORT_SERVICE
@@ -33,12 +33,8 @@ POLICY_SIZE_MAX: Final = 65_536
 """Bytes of an MTA-STS policy that are read (RFC 8461 3.3)."""
 INODES_LOW: Final = (0.05, 100_000)
 """Inodes are low if less than this part and less than this number are free."""
-_CLOCK_UNSYNCHRONIZED: Final = 5
-"""What adjtimex(2) returns for a clock that nothing corrects (TIME_ERROR)."""
 _CONTAINER_FILE: Final = Path("/run/systemd/container")
 """This file exists in containers that systemd has started in (systemd's container interface)."""
-_CLOCK_STATE_SIZE: Final = 512
-"""Bytes, more than the structure of adjtimex(2) has on any system."""
 
 
 @attrs.frozen(kw_only=True)
@@ -133,8 +129,7 @@ class HostProbe:
 
     def is_clock_synchronized(self) -> bool:
         """Tell whether a time server corrects the clock; true if the system does not say."""
-        state = ctypes.create_string_buffer(_CLOCK_STATE_SIZE)
-        return int(ctypes.CDLL(None).adjtimex(state)) != _CLOCK_UNSYNCHRONIZED
+        return not lacks_time_server()
 
     def is_container(self) -> bool:
         """Tell whether this host is a container, which has the clock of another machine."""

@@ -2,7 +2,7 @@
 
 from sora.core.errors import ConfigurationInvalid, ObjectStoreUnavailable
 from sora.host.checks.examined_service import NO_DATABASE, DoctorFinding, ExaminedService, make_error, make_warning
-from sora.recovery.states import LAG_MAX, DatabaseState, explain_state, find_state
+from sora.recovery.states import LAG_MAX, DatabaseState, explain_state, find_state, is_watching_for_rival
 
 
 async def check_journal(service: ExaminedService) -> list[DoctorFinding]:
@@ -23,6 +23,8 @@ async def check_journal(service: ExaminedService) -> list[DoctorFinding]:
             ]
         findings.append(make_warning("the database cannot be compared with the journal", str(error)))
     state = find_state(record)
+    if is_watching_for_rival(record):
+        return [make_warning("mail and sign-ins wait for a moment", explain_state(record) or "")]
     if state is DatabaseState.WAITING:
         return [make_error("all mail and all sign-ins wait for you", explain_state(record) or "")]
     if state is DatabaseState.REHEARSAL:

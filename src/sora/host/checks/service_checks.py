@@ -35,6 +35,7 @@ from sora.host.setup.spam_filter import MILTER, MILTER_PORT
 from sora.host.setup.unit import BACKUP_SERVICE, BACKUPS
 from sora.host.setup.web_server import find_routes
 from sora.recovery.backup.loss_estimate import estimate_loss, make_backup_setup
+from sora.recovery.known_damage import REPAIR_ADVICE
 
 SMTP_PORT: Final = 25
 SUBMISSION_PORT: Final = 465
@@ -97,8 +98,11 @@ async def check_storage(service: ExaminedService) -> list[DoctorFinding]:
     if service.is_on_proxy:
         return [ONLY_PROXIES]
     overview = await service.read_health(service.storage)
+    repair = f"check the disk or bucket of the mail, and run {service.format_command('restore --bodies')}"
     return [
-        (make_warning if part.status is Status.DEGRADED else make_error)(f"{part.name}: {part.detail}", step)
+        (make_warning if part.status is Status.DEGRADED else make_error)(
+            f"{part.name}: {part.detail}", repair if REPAIR_ADVICE in part.detail else step
+        )
         for part in overview.parts
         if part.status is not Status.HEALTHY and part.name in _STORAGE_COMPONENTS
     ]

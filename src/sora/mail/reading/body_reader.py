@@ -70,7 +70,10 @@ class CachedBodyReader:
         *,
         clock: IReactorTime,
         memory_max: int = 33_554_432,
+        on_damage: Callable[[BodyId], None] = lambda _: None,
     ) -> None:
+        """`on_damage` hears of each body that is damaged or missing."""
+        self._on_damage = on_damage
         self._bodies = bodies
         self._objects = objects
         self._packs = objects if isinstance(objects, PackStore) else None
@@ -306,6 +309,8 @@ class CachedBodyReader:
             metrics.READ_FAILED.inc()
             if not isinstance(outcome, SoraError):
                 log.failure("body {body} could not be read", Failure(outcome), event="body-broke", body=ref.id)  # type: ignore[no-untyped-call]
+        if isinstance(outcome, Corrupt | BodyMissing):
+            self._on_damage(ref.id)
         once.fire(outcome)
 
     def _fail_load(self, failure: Failure, ref: BodyRef) -> None:

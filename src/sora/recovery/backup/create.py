@@ -30,12 +30,11 @@ from sora.recovery.backup.database_dump import DumpReader
 from sora.recovery.backup.expiry import BackupExpiry, ExpiryRun
 from sora.recovery.backup.inventory import DumpFacts, ObjectInventory, read_dump
 from sora.recovery.backup.journal_check import JournalCheck
-from sora.recovery.backup.ownership import claim_place, give_up_later_changes, identify_store
+from sora.recovery.backup.ownership import claim_place, end_place_hold, give_up_later_changes, identify_store
 from sora.recovery.backup.repository import Backup, BackupListing, BackupRepository, ListingCursor, read_chunk
 from sora.recovery.database import read_facts, read_history
 from sora.recovery.errors import BackupFailed
-from sora.recovery.journal.claims import read_claim
-from sora.recovery.journal.comparison import SAME, compare_with_place
+from sora.recovery.journal.comparison import SAME, HistoryComparison, compare_with_place
 from sora.recovery.journal.signs import WriterSigns, is_writer_alive
 from sora.storage.held_lease import hold_lease
 from sora.storage.interfaces.leases import LeaseLost, LeaseStore
@@ -69,6 +68,8 @@ class BackupSource:
     """Why some of these could not be read."""
     is_followed: bool = False
     """Whether the server copies its journal to the place."""
+    signs: WriterSigns | None = None
+    """Its signs of life there, if it does."""
 
 
 @attrs.define
@@ -129,7 +130,7 @@ class BackupRun:
         """Make the backup, and delete old ones if nothing is wrong. Raises `BackupFailed` and the stores' errors."""
         listing = await self._repository.list_backups()
         await self._check_database(listing)
-        if (result := await compare_with_place(self._source.objects, self._repository.objects)) != SAME:
+        if (result := await self._compare_with_place()) != SAME:
             raise BackupFailed(result.advice)
         deleted = 0
         try:
@@ -151,12 +152,10 @@ class BackupRun:
         await self._check_database(await self._repository.list_backups())
         stored = self._source.objects
         copies = self._repository.objects
-        is_held = (await store.journal.read_record()).place_hold is not None
-        # An empty place cannot show what the lost one had.
-        is_lost = await store.journal.find_awaited_place() is not None and await read_claim(copies) is None
         signs = WriterSigns(store.journal, copies, "place")
-        if not (is_held or is_lost) and await compare_with_place(stored, copies, signs=signs) == SAME:
-            return []
+        is_held = (await store.journal.read_record()).place_hold is not None
+        if not (is_held and await signs.has_foreign_sign()) and await self._compare_with_place() == SAME:
+            return await end_place_hold(store) if self._source.is_followed else []
         if await is_writer_alive(copies, self._reactor):
             raise BackupFailed("another server still copies its mail to this place: stop it, or choose another place")
         await store.journal.skip_unknown_epochs()
@@ -164,6 +163,9 @@ class BackupRun:
         await identify_store(stored, anew=True)
         await claim_place(store, stored, copies)
         return warnings
+
+    async def _compare_with_place(self) -> HistoryComparison:
+        return await compare_with_place(self._source.objects, self._repository.objects, signs=self._source.signs)
 
     async def _expire_backups(self, keep: float, made: Backup | None, known: list[Backup]) -> BackupExpiry:
         facts = await self._run(read_facts, self._source.database)

@@ -101,6 +101,8 @@ class BackupFollower(BackgroundWorker):
         if await self._is_resting():
             return False
         place, record = self._place, await self._store.journal.read_record()
+        if record.place_hold is not None:
+            await self._check.review_hold()
         if not (is_allowed(find_state(record), Activity.WRITE_JOURNAL) and record.has_base):
             return False
         if (target := await self._store.backups.read_target(place.name)) is None:
@@ -147,7 +149,7 @@ class BackupFollower(BackgroundWorker):
                 self._begin_period(target, idle_periods=0)
             showing = aio.start(self._show_long_round())
             try:
-                is_whole = is_current or await self._copy_journal(copy, repository.objects, target, is_survey=is_survey)
+                is_whole = await self._copy_journal(copy, repository.objects, target, is_survey=is_survey)
             finally:
                 showing.cancel()
             reached = target if is_whole else None

@@ -7,6 +7,7 @@ from twisted.logger import Logger
 
 from sora.recovery.held_queue import describe_held_messages, hold_queue
 from sora.recovery.journal.claims import PlaceClaim, read_claim, write_claim
+from sora.recovery.journal.comparison import PLACE_IS_AHEAD, PLACE_IS_IN_USE, PLACE_IS_TAKEN
 from sora.recovery.journal.listing import find_newest_segment
 from sora.recovery.journal.signs import WriterSigns
 from sora.storage.interfaces.objects import ObjectStore
@@ -41,18 +42,27 @@ async def give_up_later_changes(store: PostgresStore) -> Sequence[str]:
     return await describe_held_messages(store)
 
 
-async def leave_former_place(store: PostgresStore, place: str | None) -> None:
-    """End the waiting because of a place, if the configuration now names another `place`, or none."""
-    if await store.journal.find_awaited_place() in (None, place):
-        return
-    for warning in await give_up_later_changes(store):
-        log.warn("{what}", event="outgoing-held", what=warning)
+async def end_place_hold(store: PostgresStore) -> Sequence[str]:
+    """Stop waiting for a place, and give up the later changes if it has shown another history. Returns warnings."""
+    hold = (await store.journal.read_record()).place_hold
+    # The previous release also waits for a mere token, and records another text for that.
+    is_proven = hold in (PLACE_IS_AHEAD.advice, PLACE_IS_TAKEN.advice, PLACE_IS_IN_USE.advice)
+    warnings = await give_up_later_changes(store) if is_proven else ()
     await store.journal.forget_place_check()
+    return warnings
+
+
+async def leave_former_place(store: PostgresStore, place: str | None) -> None:
+    """End a server's waiting because of any place except the given one."""
+    if await store.journal.find_awaited_place() not in (None, place):
+        for warning in await end_place_hold(store):
+            log.warn("{what}", event="outgoing-held", what=warning)
 
 
 async def supply_claims(store: PostgresStore, stored: ObjectStore, copies: ObjectStore) -> None:
-    """Write the claim that a place or an object store lacks. The comparison has found the two to be the same."""
-    if (claim := await read_claim(copies)) is None:
-        await claim_place(store, stored, copies)
-    elif await read_claim(stored) is None:
+    """Give a place and an object store the same claim. The comparison has found the two to be the same."""
+    claim, identity = await read_claim(copies), await read_claim(stored)
+    if claim is not None and identity is None:
         await write_claim(stored, claim)
+    elif claim is None or identity is None or claim.token != identity.token:
+        await claim_place(store, stored, copies)

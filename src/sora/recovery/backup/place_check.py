@@ -2,11 +2,14 @@
 
 A snapshot of a host sets its database and its directory of objects back together, so only the place can show it.
 
-| the place                              | a server that has just started | a server that has copied there     |
-|----------------------------------------|--------------------------------|------------------------------------|
-| does not answer                        | skips UIDs, and serves         | serves                             |
-| is in use, or a restore has claimed it | waits for the operator         | serves, and copies nothing         |
-| has later segments of an ended writer  | waits for the operator         | waits: its memory was set back too |
+| the place                             | a server that has just started | a server that has copied there     |
+|---------------------------------------|--------------------------------|------------------------------------|
+| has nothing that the host lacks       | serves, and copies             | serves, and copies                 |
+| does not answer, or is empty          | skips UIDs, warns, and serves  | serves                             |
+| has another writer                    | waits                          | serves, and copies nothing         |
+| has later segments of an ended writer | waits                          | waits: its memory was set back too |
+
+The waiting ends when the place answers without these segments and signs of life, or by a command of the operator.
 """
 
 from collections.abc import Callable, Sequence
@@ -14,11 +17,12 @@ from contextlib import suppress
 from typing import Final
 
 import attrs
+from twisted.logger import Logger
 
 from sora import aio
 from sora.aio import Reactor
 from sora.core.errors import ObjectStoreUnavailable, SoraError
-from sora.recovery.backup.ownership import supply_claims
+from sora.recovery.backup.ownership import leave_former_place, supply_claims
 from sora.recovery.backup.repository import BackupRepository
 from sora.recovery.errors import BackupFailed
 from sora.recovery.journal.comparison import (
@@ -33,6 +37,8 @@ from sora.recovery.journal.signs import WriterSigns, is_writer_alive
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.postgres.maintenance.backups import FollowingTarget
 from sora.storage.postgres.store import PostgresStore
+
+log = Logger()
 
 _START_TIME_MAX: Final = 3.0
 """Seconds for which a start waits for the place."""
@@ -76,7 +82,12 @@ class PlaceCheck:
         name = self._place.name
         record = await self._journal.read_record()
         target = await self._store.backups.read_target(name)
-        if target is None or record.is_rehearsal or record.is_unfinished or await self._journal.is_place_checked(name):
+        if target is None or record.is_rehearsal or record.is_unfinished:
+            return
+        if record.place_hold is not None:
+            await aio.timeout(aio.start(self.review_hold()), _START_TIME_MAX, self._reactor, ObjectStoreUnavailable)
+            return
+        if await self._journal.is_place_checked(name):
             return
         result = None
         if record.is_confirmed:
@@ -86,8 +97,23 @@ class PlaceCheck:
         # Watching the signs of life takes too long for a start, so `confirm_owner` does that.
         if result is not None and result != PLACE_IS_IN_USE:
             await self._record_result(result)
-        elif target.has_backup:
-            await self._journal.start_without_place(name)
+        elif target.has_backup and await self._journal.start_without_place(name) and result is None:
+            log.warn(
+                "the backups in {place} cannot be read yet, so scheduled mail waits for up to ten minutes. Only they"
+                " can show whether this host was rolled back to a snapshot. If it was, mail that was sent or cancelled"
+                " since may then leave, and ended sessions and former passwords work until the backups can be read",
+                event="start-without-place",
+                place=name,
+            )
+
+    async def review_hold(self) -> None:
+        """End the waiting if its cause is gone. A place that does not answer changes nothing."""
+        with suppress(SoraError):
+            await self._place.get_repository().open()
+            if await self.signs.has_foreign_sign():
+                return
+            if await compare_with_place(self._place.source, self._copies, signs=self.signs) == SAME:
+                await leave_former_place(self._store, None)
 
     async def _open_and_compare(self, target: FollowingTarget) -> HistoryComparison | None:
         """Return the result; None if the place belongs to another database, which says nothing about this one."""

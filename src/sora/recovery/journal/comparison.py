@@ -8,6 +8,7 @@
 | in use     | has signs of life of another database           | waits, unless it was there first     | is refused |
 | unreadable | has later segments that this program can't read | waits                                | is refused |
 
+Only positions in the journal say which side is later. A token, a date, a host name or an absent disk proves nothing.
 A store that does not answer gives no result, but `ObjectStoreUnavailable`. Nothing here changes anything.
 `journal/fence.py` and `backup/place_check.py` record the results for a server.
 """
@@ -24,6 +25,7 @@ from sora.recovery.journal.claims import read_claim
 from sora.recovery.journal.listing import find_newest_segment, list_segment_page
 from sora.recovery.journal.names import JournalPosition, SegmentName
 from sora.recovery.journal.signs import WriterSigns
+from sora.recovery.states import UNSTOPPED_WRITER
 from sora.storage.interfaces.journal import JournalRecord
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.postgres.schema.migrate import load_deltas
@@ -83,13 +85,7 @@ CATALOGUE_IS_AHEAD: Final = HistoryComparison(
     HistoryRelation.PARTED,
     "the database was set back: `sora-admin import-s3` brings in the addresses and mail that it lacks",
 )
-STORE_IS_IN_USE: Final = HistoryComparison(
-    HistoryRelation.IN_USE,
-    "a server with another copy of this database uses the object store, or has not stopped cleanly. If this is a"
-    " clone, stop it: `sora-admin restore --rehearse` makes a safe copy. If the other server gives no sign of life,"
-    " this one goes on within two minutes. Otherwise stop that server, and run `sora-admin restore --replace --at"
-    " latest`",
-)
+STORE_IS_IN_USE: Final = HistoryComparison(HistoryRelation.IN_USE, UNSTOPPED_WRITER)
 STORE_IS_UNREADABLE: Final = HistoryComparison(
     HistoryRelation.UNREADABLE,
     "the journal is unreadable, because a newer version of sora has continued it. Install that version, or leave its"
@@ -99,7 +95,7 @@ PLACE_IS_AHEAD: Final = HistoryComparison(HistoryRelation.BEHIND, _ROLLED_BACK)
 PLACE_HAS_PARTED: Final = HistoryComparison(HistoryRelation.PARTED, _ROLLED_BACK)
 PLACE_IS_TAKEN: Final = HistoryComparison(
     HistoryRelation.PARTED,
-    "another server has taken this place over for its backups. If that one is the real server now, stop this one."
+    "another server has taken this place over, and has written there. If that is the real server, stop this one."
     " Otherwise stop that one: `sora-admin restore --replace` then brings in its changes, and"
     " `sora-admin backup --new-place` gives them up",
 )
@@ -245,20 +241,29 @@ async def compare_with_place(
     if (claim := await read_claim(copies)) is None:
         return SAME
     identity = await read_claim(stored)
-    if identity is not None and identity.token != claim.token:
-        return PLACE_IS_TAKEN
+    is_owner = identity is None or identity.token == claim.token
     newest = await find_newest_segment(copies, first)
-    is_known = newest is None or newest.position.number <= claim.number or str(newest.position) in own
-    if newest is not None and not is_known and not await _has_had_segment(stored, newest, signs):
-        head = await find_newest_segment(stored)
-        return PLACE_IS_AHEAD if head is None or await copies.read_size(head.key) is not None else PLACE_HAS_PARTED
-    return PLACE_IS_IN_USE if is_starting and signs is not None and await signs.may_have_rival() else SAME
+    if newest is None:
+        # Without positions, the claim keeps a replaced host from adding backups. It stops no server.
+        has_other_changes = signs is None and not is_owner
+    elif str(newest.position) in own or await stored.read_size(newest.key) is not None:
+        has_other_changes = False
+    elif is_owner and newest.position.number <= claim.number:
+        # The claim has brought these segments in, or has given them up.
+        has_other_changes = False
+    elif await _has_expired(stored, newest):
+        has_other_changes = not is_owner if signs is None else await signs.has_foreign_sign()
+    else:
+        has_other_changes = True
+    if not has_other_changes:
+        return PLACE_IS_IN_USE if is_starting and signs is not None and await signs.may_have_rival() else SAME
+    if not is_owner:
+        return PLACE_IS_TAKEN
+    head = await find_newest_segment(stored)
+    return PLACE_IS_AHEAD if head is None or await copies.read_size(head.key) is not None else PLACE_HAS_PARTED
 
 
-async def _has_had_segment(stored: ObjectStore, segment: SegmentName, signs: WriterSigns | None) -> bool:
-    if await stored.read_size(segment.key) is not None:
-        return True
-    # The object store lets its segments expire earlier than the place does. Then only the signs show the writer.
+async def _has_expired(stored: ObjectStore, segment: SegmentName) -> bool:
+    """Return whether an object store begins after a segment. It lets them expire earlier than the place does."""
     oldest = await stored.list_keys(prefix=names.LOG_PREFIX, limit=1)
-    has_expired = any((names.parse_number(key) or 0) > segment.position.number for key, _, _ in oldest)
-    return has_expired and (signs is None or not await signs.has_foreign_sign())
+    return any((names.parse_number(key) or 0) > segment.position.number for key, _, _ in oldest)

@@ -5,13 +5,10 @@ the signs for longer than that period. A database records the number of a sign b
 number comes from another copy of that database.
 """
 
-import hashlib
 import json
 import re
-import socket
 from collections.abc import Callable
 from contextlib import suppress
-from pathlib import Path
 from typing import Final
 
 import attrs
@@ -21,7 +18,6 @@ from sora.aio import Reactor
 from sora.core.errors import Corrupt, ObjectsRemain, ObjectStoreUnavailable, StorageFull
 from sora.recovery.journal.names import ALIVE_KEY, SIGNS_PREFIX
 from sora.storage.interfaces.objects import ObjectStore
-from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.maintenance.journal import PostgresJournal, SignLocation
 from sora.storage.requester import CHECK_REQUESTER, start_for
 
@@ -38,7 +34,6 @@ _PERIOD_MAX: Final = 120.0
 _DELAY_MAX: Final = 15.0
 """Seconds by which a sign may be late, unless that is more than half of its period."""
 _LOOKS: Final = 24
-_LOCAL_ENDPOINTS: Final = ("/", "127.", "::1", "localhost")
 
 
 @attrs.frozen
@@ -60,19 +55,6 @@ def count_promised_periods(idle_periods: int) -> int:
     if idle_periods < _BUSY_PERIODS:
         return 1
     return 0 if (idle_periods - _BUSY_PERIODS) % _PERIODS_IN_IDLE_SIGN else _PERIODS_IN_IDLE_SIGN
-
-
-def name_site(settings: DatabaseSettings, embedded_state: Path | None) -> str:
-    """Return a name for where a database runs. A restart and a fail-over keep it, and a clone has another."""
-    parts = (
-        [str(embedded_state)] if embedded_state else [*sorted(settings.endpoints), f"{settings.port} {settings.name}"]
-    )
-    if any(endpoint.startswith(_LOCAL_ENDPOINTS) for endpoint in settings.endpoints):
-        parts.append(socket.gethostname())
-        # A cloned machine may keep its name, but its network cards get other addresses.
-        with suppress(OSError):
-            parts += sorted(card.with_name("address").read_text() for card in Path("/sys/class/net").glob("*/device"))
-    return hashlib.blake2s(repr(parts).encode(), digest_size=8).hexdigest()
 
 
 async def read_newest_sign(objects: ObjectStore) -> SignOfLife:
@@ -97,10 +79,10 @@ class WriterSigns:
         await self._store_sign(await read_newest_sign(self._objects), period)
 
     async def renew_sign(self, period: float) -> bool:
-        """Give a sign if the newest one is the database's own, and return whether it was."""
+        """Give a sign if the newest one is the database's last, and return whether it was."""
         newest = await read_newest_sign(self._objects)
         known_number, _ = await self._journal.read_signs(self._location)
-        if not 0 < newest.number <= known_number:
+        if not 0 < newest.number == known_number:
             return False
         await self._store_sign(newest, period)
         return True

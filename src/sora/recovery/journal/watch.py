@@ -21,7 +21,15 @@ from sora.recovery.journal.keeper import INTERVAL_MAX, ROUNDS_IN_PERIOD, Journal
 from sora.recovery.journal.listing import expire_journal, list_journal
 from sora.recovery.journal.names import JournalPosition
 from sora.recovery.journal.signs import WriterSigns, count_promised_periods
-from sora.recovery.states import LAG_MAX, Activity, DatabaseState, explain_state, find_state, is_allowed
+from sora.recovery.states import (
+    LAG_MAX,
+    Activity,
+    DatabaseState,
+    explain_state,
+    find_state,
+    is_allowed,
+    is_watching_for_rival,
+)
 from sora.storage.interfaces.journal import JournalRecord
 
 log = Logger()
@@ -132,7 +140,9 @@ class WriterWatch(BackgroundWorker):
         if lag:
             self._idle_sign_until = 0.0
         metrics.JOURNAL_LAG.set(lag if is_written else 0)
-        metrics.WAITING_FOR_OPERATOR.set(find_state(record) is DatabaseState.WAITING)
+        metrics.WAITING_FOR_OPERATOR.set(
+            find_state(record) is DatabaseState.WAITING and not is_watching_for_rival(record)
+        )
         # The notes of a database that waits show which mail only it has.
         if lag <= LAG_MAX or find_state(record) is DatabaseState.WAITING:
             return
@@ -143,7 +153,7 @@ class WriterWatch(BackgroundWorker):
 
     def _report_state(self, record: JournalRecord) -> None:
         state, text = find_state(record), explain_state(record)
-        if text != self._reported_text and state is DatabaseState.WAITING:
+        if text != self._reported_text and state is DatabaseState.WAITING and not is_watching_for_rival(record):
             log.error("all mail and sign-ins wait for the operator", event="database-waiting")
             # Operators' alerts may use this older name.
             log.error("the database waits for the operator: {why}", event="database-set-back", why=text)

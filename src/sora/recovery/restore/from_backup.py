@@ -136,7 +136,7 @@ class RestoreRun:
         names: list[BaseName | SegmentName] = [*listing.bases.values(), *listing.segments.values()]
         until = math.inf if self._at is None else self._at.timestamp()
         for name in names:
-            if self._source.moment.timestamp() <= name.moment <= until:
+            if name.moment <= until:
                 try:
                     async for header, blocks in reader.iterate_entries([name.key]):
                         # The server may have deleted them since.

@@ -20,11 +20,10 @@ import attrs
 
 from sora.core.errors import BodyMissing, Corrupt
 from sora.core.ids import AccountId
-from sora.recovery.held_queue import HOLD_REASON
 from sora.recovery.import_report import RebuildSite
 from sora.recovery.restore.merge import MergeSource
 from sora.storage.interfaces.model import NewBody
-from sora.storage.interfaces.outbox import NewOutgoing, OutgoingMessage
+from sora.storage.interfaces.outbox import HOLD_REASON, NewOutgoing, OutgoingMessage
 from sora.storage.postgres.connection.database_client import DatabaseTransaction
 from sora.storage.postgres.mail.outbox import DELETE_OUTGOING, queue_messages
 from sora.storage.postgres.store import PostgresStore

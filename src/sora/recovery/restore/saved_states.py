@@ -88,8 +88,8 @@ class JournalState:
     _listing: JournalListing
     _wanted: JournalPosition
     _until: float
-    _earliest: float
-    """An earlier point may take its place only if it is after this moment."""
+    _accepts_earlier: Callable[[JournalPoint], bool]
+    """Tells whether an earlier point may take its place."""
     _salt_keys: Sequence[bytes] = attrs.field(repr=False)
     _operator_keys: Sequence[bytes] = attrs.field(repr=False)
     point: JournalPoint = attrs.field(init=False)
@@ -111,13 +111,13 @@ class JournalState:
         salt_keys: Sequence[bytes],
         until: float = float("inf"),
         accepts_earlier: bool = False,
-        earliest: float = 0.0,
+        is_useful: Callable[[JournalPoint], bool] = lambda _: True,
         gives_up_sealed: bool = False,
     ) -> Self:
         """Return the point at a position. Raises `BackupFailed`, `SealingKeyMissing` and `ObjectStoreUnavailable`.
 
         `salt_keys` are secrets of databases that may have written it. `accepts_earlier`: take the last whole point
-        before it, instead of raising `JournalIncomplete`, if that is after the moment `earliest`.
+        before it, instead of raising `JournalIncomplete`, if it `is_useful`.
         """
         reader, operator_keys = (
             JournalReader(objects, host.reactor, gives_up_sealed=gives_up_sealed),
@@ -126,7 +126,13 @@ class JournalState:
         # Damaged objects leave only this copy of the listing. The next timeline must still begin after them.
         listing = JournalListing(dict(listing.segments), dict(listing.bases))
         state = cls(
-            reader, listing, position, until, earliest if accepts_earlier else math.inf, salt_keys, operator_keys
+            reader,
+            listing,
+            position,
+            until,
+            is_useful if accepts_earlier else lambda _: False,
+            salt_keys,
+            operator_keys,
         )
         await state.choose_point()
         if host.configuration.storage.sealing.enabled and not (state.has_secrets or accepts_earlier):
@@ -192,7 +198,7 @@ class JournalState:
         if (point := self._listing.find_point(self._wanted, until=self._until)) is not None:
             return point
         earlier = self._listing.find_last_point(until=self._until, up_to=self._wanted)
-        if earlier is not None and earlier.moment > self._earliest:
+        if earlier is not None and self._accepts_earlier(earlier):
             return earlier
         rest = (
             "it has no whole point" if earlier is None else f"its last whole point is {format_moment(earlier.moment)}"

@@ -6,12 +6,14 @@
 | the journal in the object store | if it is of that backup's database, or with `--at latest`                |
 | its copy in the place           | if it is of that backup's database, and is later than the two other ones |
 
+Of two states of one database, that with the higher position in the journal is the later one, whatever their dates are.
 A damaged journal in the object store stops the choice, unless the place has a whole copy, or the operator gives it up.
 """
 
 import math
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import Final, TypeVar
 
 import attrs
@@ -21,7 +23,8 @@ from sora.recovery.backup.inventory import read_dump
 from sora.recovery.backup.repository import BackupRepository, ChunkUnavailable
 from sora.recovery.catalogue.remains import list_catalogue_names
 from sora.recovery.errors import BackupFailed
-from sora.recovery.journal.listing import JournalListing, list_bases, list_journal
+from sora.recovery.journal.listing import JournalListing, JournalPoint, list_bases, list_journal
+from sora.recovery.journal.names import SegmentName
 from sora.recovery.journal.replay import JournalReader
 from sora.recovery.restore.host import RestoreHost
 from sora.recovery.restore.misdating import describe_misdating
@@ -215,23 +218,34 @@ class StateChoice:
         if point.database != backup.database:
             # The journal of another database takes the place of a backup only on request. Otherwise its mail is merged.
             return self._at == LATEST and point.moment > backup.moment
-        # A database that was replaced may have made a backup since.
-        return is_too_late or point.point.position.number > backup.facts.journal_number or point.moment > backup.moment
+        return is_too_late or self._follows_state(point.point, backup)
+
+    def _follows_state(self, point: JournalPoint | SegmentName, state: SavedState | None) -> bool:
+        """Return whether a point of the backup's database is nearer to the wanted moment than a state."""
+        if state is None or self._chosen is None:
+            return True
+        has_later_date = point.moment > state.moment.timestamp() + _ROUNDING
+        number = state.facts.journal_number if isinstance(state, ReadableBackup) else state.point.position.number
+        if not number or state.database != self._chosen.source.database:
+            return has_later_date
+        # A point with too early a date may be after the wanted moment.
+        return point.position.number > number and (has_later_date or self._until == math.inf)
 
     async def open_copied_point(self, *, after: SavedState | None) -> JournalState | None:
         """Return the last point in the place of the backups, if it is later than a state."""
         if self._chosen is None:
             return None
-        backup, earliest = self._chosen.source, 0.0 if after is None else after.moment.timestamp()
+        backup, is_later = self._chosen.source, partial(self._follows_state, state=after)
         objects = self._host.read_bodies_in(backup.repository.objects)
         bases = sorted(key for key, base in (await list_bases(objects)).items() if base.moment <= self._until)
         # The base before the newest one takes its place if that is damaged.
         listing = await list_journal(objects, first=bases[-2:][0].number) if bases else JournalListing({}, {})
         point = listing.find_last_point(until=self._until)
-        reached = max(earliest, 0.0 if point is None else point.moment)
-        if any(reached + _ROUNDING < one.moment <= self._until for one in listing.segments.values()):
+        unreached = (one for one in listing.segments.values() if point is None or one.position > point.position)
+        if any(one.moment <= self._until and is_later(one) for one in unreached):
+            reached = max(0.0 if after is None else after.moment.timestamp(), 0.0 if point is None else point.moment)
             self._host.tell(f"warning: the journal in the place has a gap after {format_moment(reached)}")
-        if point is None or point.moment <= earliest + _ROUNDING:
+        if point is None or not is_later(point):
             return None
         try:
             state = await JournalState.open(
@@ -242,7 +256,7 @@ class StateChoice:
                 salt_keys=[backup.facts.salt_key],
                 until=self._until,
                 accepts_earlier=True,
-                earliest=earliest,
+                is_useful=is_later,
                 gives_up_sealed=self._gives_up_damage,
             )
         except JournalIncomplete as error:
@@ -307,7 +321,7 @@ async def load_chosen_state(
         if chosen is None or not (isinstance(source, JournalState) and source.is_copy):
             # Only the loading reads the segments, and finds damaged ones.
             raise JournalIncomplete(f"{error}. {GIVING_UP_ADVICE}") from None
-        if chosen.source.moment > source.moment:
+        if chosen.source.moment > source.moment and chosen.source.facts.journal_number >= source.point.position.number:
             raise
         chosen.give_up_copy(error, source.point.moment)
         return chosen.source, await load(chosen.source)

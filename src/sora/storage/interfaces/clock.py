@@ -1,10 +1,10 @@
-"""The rule for a wrong clock: a clock that jumps is not trusted for a day of running time.
+"""The rule for a wrong clock: after a jump, nothing is deleted or given up because of its age. All else goes on.
 
-The clock is the database's. It has jumped if it differs from the last recorded time by `JUMP_MIN` more than the
-monotonic clock explains. A server that starts does not know how long it was off, and allows `DOWNTIME_MAX`.
+The clock is the database's. It has jumped if it is `JUMP_MIN` behind the last recorded time, or `DOWNTIME_MAX` further
+ahead than the monotonic clock explains, which does not count while a host is off or asleep.
 
-While the clock is not trusted, sora serves on, but deletes and gives up nothing because of its age, and holds back the
-scheduled mail whose time the jump has skipped. Sign-ins and keys still expire, which is the safe side for them.
+The doubt ends when a time server or the operator confirms the clock, or else after a day of running time. Sign-ins and
+keys expire meanwhile, which is the safe side for them.
 """
 
 from datetime import UTC, datetime
@@ -45,7 +45,8 @@ class ClockState:
         return (
             f"the clock has jumped from {self.jumped_from.astimezone(UTC):%Y-%m-%d %H:%M} to "
             f"{self.jumped_to.astimezone(UTC):%Y-%m-%d %H:%M} UTC, or the server was off that long; "
-            f"nothing expires for another {self.doubt_left / 3_600:.1f} hours"
+            f"nothing expires for another {self.doubt_left / 3_600:.1f} hours, unless a time server or "
+            "`sora-admin confirm-clock` confirms the clock"
         )
 
 
@@ -57,6 +58,9 @@ class DatabaseClock(Protocol):
 
     def observe(self) -> "Deferred[ClockState]":
         """Compare the clock with this process's monotonic one, and record the result. Ask before each expiry."""
+
+    def end_doubt(self) -> "Deferred[None]":
+        """Repair the times, and trust the clock as `observe` has just found it."""
 
     def repair_times(self) -> "Deferred[None]":
         """Make retries due that a wrong clock has put off, and date anew what was deleted while it was behind."""

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 import attrs
 
 from sora.core.ids import AccountId
-from sora.storage.interfaces.forwards import MemberCopy
+from sora.storage.interfaces.forwards import ForwardTarget, MemberCopy
 from sora.storage.interfaces.model import BodyRef, InsertedMessage, NewBody, NewMessage
 
 if TYPE_CHECKING:
@@ -39,6 +39,7 @@ class OutgoingReason(Enum):
 
 TRAINING_REASONS: Final = frozenset((OutgoingReason.SPAM, OutgoingReason.HAM))
 """Reasons for messages to the spam filter. The recipient of such a message is the reason's value."""
+HOLD_REASON: Final = "a restore cannot tell whether it has left or was cancelled"
 REPORT_SENDER_PATTERN: Final = "^($|(mailer-daemon|double-bounce|postmaster)@)"
 """Matches the envelope senders of mail servers' reports, in Python and in SQL. No mail can return to them."""
 
@@ -230,6 +231,12 @@ class OutgoingQueue(Protocol):
 
     def list_destinations(self, limit: int = 1_000) -> "Deferred[list[Destination]]":
         """Return the state of each destination: failing ones first, then those with most messages."""
+
+    def find_author(self, id: int) -> "Deferred[ForwardTarget | None]":
+        """Return the account on whose behalf a message is sent."""
+
+    def list_held_submissions(self) -> "Deferred[list[int]]":
+        """Return the messages of users that have failed with `HOLD_REASON`."""
 
     def give_up(self, id: int, error: str, report: NewOutgoing | None = None) -> "Deferred[None]":
         """Give up a message and queue its report, in one transaction. Does nothing if it was already given up."""

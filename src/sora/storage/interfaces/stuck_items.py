@@ -40,6 +40,9 @@ class StuckItemStore(Protocol):
     def list_due(self, job: str, *, limit: int) -> "Deferred[list[str]]":
         """Return items whose pause has ended, the earliest first."""
 
+    def list_items(self, job: str) -> "Deferred[list[str]]":
+        """Return all items of a job, also during their pause."""
+
     def summarize(self) -> "Deferred[list[StuckWork]]":
         """Return the jobs that have stuck items, by name."""
 

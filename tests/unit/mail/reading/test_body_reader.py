@@ -126,6 +126,13 @@ class BodyLocationTests(ReaderCase):
         self.assertEqual(self.read(ref(1, b"staged", staged=True)), {1: b"staged"})
         self.assertEqual(self.objects.calls, [])
 
+    def test_damaged_and_missing_bodies_are_reported_and_right_ones_are_not(self) -> None:
+        reported: list[int] = []
+        self.reader = self.make(on_damage=reported.append)
+        self.bodies.held |= {1: b"right", 2: b"wronk"}
+        self.read(ref(1, b"right", staged=True), ref(2, b"wrong", staged=True), ref(3, b"gone"))
+        self.assertEqual(sorted(reported), [2, 3])
+
     def test_staged_body_is_not_called_missing_if_the_database_fails_once(self) -> None:
         answers = iter([fail(DatabaseUnavailable("away")), succeed({1: b"staged"})])
         self.patch(self.bodies, "read_staged", lambda _: next(answers))

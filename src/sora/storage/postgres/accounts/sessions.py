@@ -35,9 +35,7 @@ SELECT s.id, s.account_id, s.secret_id, s.client, s.peer, s.proof, a.address, s.
   FROM sessions AS s JOIN addresses AS a ON a.account_id = s.account_id AND a.is_primary
  WHERE s.account_id = %(account)s AND s.expires_at > now()
 """
-_IS_DOUBTED: Final = "EXISTS (SELECT FROM journal_watch WHERE doubted_until >= s.created_at)"
-"""Whether the host may be a snapshot from before the session's end."""
-_FIND: Final = SqlStatement(f"{_COLUMNS} AND s.id = %(id)s AND NOT {_IS_DOUBTED}")
+_FIND: Final = SqlStatement(f"{_COLUMNS} AND s.id = %(id)s")
 _LISTING: Final = SqlStatement(_COLUMNS + " ORDER BY s.created_at DESC, s.id")
 _RENEW: Final = SqlStatement("""
 UPDATE sessions

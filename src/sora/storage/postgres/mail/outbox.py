@@ -12,9 +12,10 @@ import attrs
 from sora.aio import returns_deferred
 from sora.core.ids import AccountId, BodyId
 from sora.observe.storage_metrics import queue_operation
-from sora.storage.interfaces.forwards import MemberCopy
+from sora.storage.interfaces.forwards import ForwardTarget, MemberCopy
 from sora.storage.interfaces.model import InsertedMessage, NewBody, NewMessage
 from sora.storage.interfaces.outbox import (
+    HOLD_REASON,
     REPORT_SENDER_PATTERN,
     Destination,
     DsnOptions,
@@ -30,7 +31,6 @@ from sora.storage.postgres.connection.database_client import DatabaseClient, Dat
 from sora.storage.postgres.connection.statement import SqlStatement, format_integers
 from sora.storage.postgres.mail.body_parameters import BODY_PARAMETERS, make_body_parameters
 from sora.storage.postgres.mail.message_insertion import MessageInserter
-from sora.storage.postgres.maintenance.clock import IS_SKIPPED
 from sora.storage.postgres.rows import clean_text, make_body_ref, make_value
 from sora.storage.postgres.sql_store import TextPolicy
 
@@ -42,10 +42,19 @@ SELECT queue_outgoing(%(bodies)s, %(accounts)s, %(reasons)s, %(senders)s, %(reci
 _KEEP_FOR_HOLD: Final = SqlStatement("SELECT keep_for_hold(%(account)s, %(body)s, (%(traces)s::bytea[])[1])::text")
 _REMEMBER: Final = SqlStatement("SELECT remember(%(accounts)s, %(keys)s, %(seconds)s, %(agains)s)")
 _GIVE_UP: Final = SqlStatement("SELECT give_up_mail(%(id)s, %(error)s)")
+_AUTHOR: Final = SqlStatement("""
+SELECT a.address, x.permanent_id::text
+  FROM outbox AS o JOIN accounts AS x ON x.id = o.account_id JOIN addresses AS a ON a.account_id = x.id AND a.is_primary
+ WHERE o.id = %(id)s
+""")
+_HELD: Final = SqlStatement(
+    f"SELECT id FROM outbox WHERE failed_at IS NOT NULL AND reason = 'submission' AND error = '{HOLD_REASON}'"
+)
 
-_DOUBTED: Final = "(SELECT unnest(doubted_mail) FROM journal_watch)"
+_DOUBT_END: Final = "doubted_at + interval '9 minutes'"
+_DOUBTED: Final = f"(SELECT unnest(doubted_mail) FROM journal_watch WHERE now() BETWEEN doubted_at AND {_DOUBT_END})"
 """The messages that may have been cancelled, if the host is a snapshot."""
-_DOUBT: Final = "it waits until backup.place shows that this host is no snapshot: `sora-admin relay retry` sends it"
+_DOUBT: Final = "it waits less than ten minutes for backup.place to answer: `sora-admin relay retry` sends it now"
 _COLUMNS: Final = f"""
        o.id, o.account_id, o.reason, o.sender, o.recipient, o.head, o.wishes,
        CASE WHEN o.failed_at IS NOT NULL THEN 'failed' WHEN o.leased_until > now() THEN 'processing' ELSE 'pending' END,
@@ -81,7 +90,6 @@ _CLAIM: Final = SqlStatement(f"""
 WITH due AS (
     SELECT id FROM outbox
      WHERE failed_at IS NULL AND next_at <= now() AND (leased_until IS NULL OR leased_until <= now())
-       AND NOT (submission_id IS NOT NULL AND attempts = 0 AND {IS_SKIPPED.format(moment="next_at")})
        AND id NOT IN {_DOUBTED}
        AND (reason IN ('spam', 'ham') OR member_copy IS NOT NULL OR NOT %(lessons_only)s) AND {_IS_FREE}
        AND {_DESTINATION.format(recipient="recipient")} <> ALL (%(busy)s::text[])
@@ -150,8 +158,10 @@ _CLEAN: Final = SqlStatement(
 _CLEAN_SUBMISSIONS: Final = SqlStatement(f"""
 DELETE FROM submissions WHERE status <> 'pending' AND send_at < now() - make_interval(secs => %(ended)s) AND {_IS_FREE}
 """)
-_NEXT_DUE: Final = SqlStatement("""
-SELECT extract(epoch FROM min(next_at) - now())::float8 FROM outbox WHERE failed_at IS NULL AND next_at > now()
+_NEXT_DUE: Final = SqlStatement(f"""
+SELECT extract(epoch FROM least(min(next_at), (SELECT {_DOUBT_END} FROM journal_watch WHERE {_DOUBT_END} > now()))
+                          - now())::float8
+  FROM outbox WHERE failed_at IS NULL AND next_at > now()
 """)
 _SENT: Final = SqlStatement(
     DELETE_OUTGOING.format(
@@ -202,10 +212,12 @@ SELECT name, coalesce(w.messages, 0), coalesce(d.failures, 0), d.failing_since, 
   FROM waiting AS w FULL JOIN destinations AS d USING (name)
  ORDER BY d.name IS NULL, name <> '', 2 DESC, name LIMIT %(limit)s
 """)
+# A scheduled message that a restore has held keeps its time.
 _RETRY: Final = SqlStatement(f"""
 WITH again AS (
-    UPDATE outbox SET attempts = 0, next_at = now(), created_at = now(), expires_at = NULL, failed_at = NULL,
-           leased_until = NULL, tried_at = NULL
+    UPDATE outbox SET attempts = 0, created_at = now(), expires_at = NULL, failed_at = NULL, leased_until = NULL,
+           tried_at = NULL, next_at = greatest(now(), CASE WHEN failed_at IS NOT NULL AND tried_at IS NULL
+                                                           AND reason = 'submission' THEN next_at END)
      WHERE (id = ANY (%(ids)s::bigint[]) OR (%(ids)s::bigint[] IS NULL AND failed_at IS NOT NULL AND {_IS_FREE}))
        AND coalesce(leased_until <= now(), true)
     RETURNING id, {_DESTINATION.format(recipient="recipient")} AS name
@@ -322,6 +334,14 @@ class PostgresOutbox:
     @returns_deferred
     async def list_destinations(self, limit: int = 1_000) -> list[Destination]:
         return [Destination(*row) for row in await self._database.fetch(_DESTINATIONS, {"limit": limit})]
+
+    @returns_deferred
+    async def find_author(self, id: int) -> ForwardTarget | None:
+        return next((ForwardTarget(*row) for row in await self._database.fetch(_AUTHOR, {"id": id})), None)
+
+    @returns_deferred
+    async def list_held_submissions(self) -> list[int]:
+        return [id for (id,) in await self._database.fetch(_HELD)]
 
     @returns_deferred
     async def give_up(self, id: int, error: str, report: NewOutgoing | None = None) -> None:

@@ -16,7 +16,7 @@ _PAUSE_MAX: Final = "interval '9 days'"
 """More than the longest pause before a retry, which is that of a certificate authority."""
 
 _PASSED: Final = "extract(epoch FROM now() - w.seen_at)::float8"
-_HAS_JUMPED: Final = f"{_PASSED} NOT BETWEEN -{JUMP_MIN} AND %(elapsed)s::float8 + {JUMP_MIN}"
+_HAS_JUMPED: Final = f"{_PASSED} NOT BETWEEN -{JUMP_MIN} AND %(elapsed)s::float8 + {DOWNTIME_MAX}"
 _READ: Final = SqlStatement(f"""
 SELECT now(), CASE WHEN {_HAS_JUMPED} THEN {DOUBT_TIME} ELSE coalesce(doubt_left, 0) END,
        CASE WHEN {_HAS_JUMPED} THEN seen_at ELSE jumped_from END, CASE WHEN {_HAS_JUMPED} THEN now() ELSE jumped_to END,
@@ -33,7 +33,7 @@ INSERT INTO clock_watch AS w (seen_at) VALUES (now()) ON CONFLICT (is_single) DO
 """
 """The time between two records counts as running time only as far as a running server leaves such a gap."""
 
-FIND_DOUBT: Final = f"SELECT 1 FROM clock_watch AS w WHERE doubt_left > 0 OR {_HAS_JUMPED % {'elapsed': DOWNTIME_MAX}}"
+FIND_DOUBT: Final = f"SELECT 1 FROM clock_watch AS w WHERE doubt_left > 0 OR {_HAS_JUMPED % {'elapsed': 0}}"
 """Has a row while the clock is not trusted."""
 _LEAP_MIN: Final = "interval '20 days'"
 TIME_WITHOUT_LEAP: Final = f"""coalesce((
@@ -41,9 +41,6 @@ TIME_WITHOUT_LEAP: Final = f"""coalesce((
                 WHEN doubt_left > 0 AND jumped_to - jumped_from > {_LEAP_MIN} THEN now() - (jumped_to - jumped_from) END
       FROM clock_watch), now())"""
 """The time without a jump far ahead that is not trusted yet. A shorter one is more often a host that was off."""
-IS_SKIPPED: Final = f"""EXISTS (SELECT FROM clock_watch AS w WHERE w.doubt_left > 0
-    AND {{moment}} BETWEEN w.jumped_from + make_interval(secs => {JUMP_MIN}) AND w.jumped_to - interval '10 minutes')"""
-"""Whether a moment has passed only by a jump that is not trusted."""
 
 _NOT_MOVING: Final = "account_id NOT IN (SELECT k.account_id FROM held_accounts AS k)"
 _WAITS: Final = (
@@ -99,18 +96,23 @@ class PostgresClock(SqlStore):
 
     @returns_deferred
     async def read_state(self) -> ClockState:
-        [(*state, _)] = await self._database.fetch(_READ, {"elapsed": DOWNTIME_MAX})
+        [(*state, _)] = await self._database.fetch(_READ, {"elapsed": 0.0})
         return make_value(ClockState, state)
 
     @returns_deferred
     async def observe(self) -> ClockState:
         now = self._database.pool.reactor.seconds()
-        values = {"elapsed": DOWNTIME_MAX if self._observed_at is None else now - self._observed_at}
+        values = {"elapsed": 0.0 if self._observed_at is None else now - self._observed_at}
         [(*state, is_record_due)] = await self._database.fetch(_READ, values)
         if is_record_due:
             await self._database.change(_RECORD, values, mailboxes=())
         self._observed_at = now
         return make_value(ClockState, state)
+
+    @returns_deferred
+    async def end_doubt(self) -> None:
+        await self.repair_times()
+        await self._database.change("UPDATE clock_watch SET doubt_left = 0", mailboxes=())
 
     @returns_deferred
     async def repair_times(self) -> None:

@@ -118,16 +118,16 @@ RETURNING {location}_sign, set_config('synchronous_commit', 'local', true)
 _RECORD_RIVAL: Final = """
 UPDATE journal_watch SET rival_position = coalesce((SELECT position FROM journal_position), '') WHERE hold IS NOT NULL
 """
-_IS_PLACE_CHECKED: Final = SqlStatement(f"""
-SELECT place = %(place)s AND (place_checked_by = {_COPY_NAME} OR place_hold IS NOT NULL) FROM {_ROWS}
-""")
+_IS_PLACE_CHECKED: Final = SqlStatement(f"SELECT place = %(place)s AND place_checked_by = {_COPY_NAME} FROM {_ROWS}")
 _BEGIN_DOUBT: Final = f"""
 UPDATE journal_watch
-   SET place = %(place)s, place_checked_by = NULL, doubted_until = (SELECT max(created_at) FROM sessions),
+   SET place = %(place)s, place_checked_by = NULL, doubted_at = coalesce(doubted_at, now()),
        doubted_mail = ARRAY(SELECT id FROM outbox WHERE submission_id IS NOT NULL AND failed_at IS NULL)
  WHERE skipped_by IS DISTINCT FROM {_COPY_NAME} AND place_checked_by IS DISTINCT FROM {_COPY_NAME}
+RETURNING true
 """
-_END_DOUBT: Final = "doubted_until = NULL, doubted_mail = NULL"
+_END_DOUBT: Final = "doubted_at = NULL, doubted_until = NULL, doubted_mail = NULL"
+_RELEASE_MAIL: Final = "SELECT announce_outgoing_mail_queued() FROM journal_watch WHERE cardinality(doubted_mail) > 0"
 _AWAITS_PLACE: Final = "place_hold IS NOT NULL OR doubted_mail IS NOT NULL"
 _RECORD_PLACE_CHECK: Final = f"""
 UPDATE journal_watch SET place = %(place)s, place_checked_by = {_COPY_NAME}, place_hold = %(hold)s,
@@ -137,18 +137,21 @@ RETURNING CASE WHEN %(hold)s IS NOT NULL THEN {_ANNOUNCE} END
 _FORGET_PLACE_CHECK: Final = (
     f"UPDATE journal_watch SET place = NULL, place_hold = NULL, {_END_DOUBT} WHERE {_AWAITS_PLACE}"
 )
-# The lost history may have begun epochs itself, so one more is skipped whenever the time since the last round of a node
-# doubles. Only that time tells two starts from one snapshot apart: ten UIDs are skipped a second, up to a year.
+# The lost history may have begun epochs itself, so two to four are skipped. Only the time since the last round of a
+# node tells two starts from one snapshot apart: ten UIDs are skipped a second. From six days on, that count returns to
+# three days, so that it has a bound and still differs between two starts.
 _SKIP_UNKNOWN_EPOCHS: Final = f"""
 DO $$
 DECLARE
     pause numeric;
+    span constant integer := 3 * 86400;
 BEGIN
     UPDATE journal_watch SET skipped_by = {_COPY_NAME} WHERE skipped_by IS DISTINCT FROM {_COPY_NAME}
     RETURNING greatest(abs(extract(epoch FROM now() - visited_at)), 4) INTO pause;
-    UPDATE database_epoch SET pauses = pauses || jsonb_build_object(number + 1, ceil(10 * least(pause, 365 * 86400)))
+    UPDATE database_epoch
+       SET pauses = pauses || jsonb_build_object(number + 1, ceil(10 * least(pause, span + mod(pause, span))))
      WHERE pause IS NOT NULL;
-    FOR turn IN 1 .. coalesce(log(2, pause), 0) LOOP
+    FOR turn IN 1 .. least(coalesce(log(2, pause), 0), 4) LOOP
         DELETE FROM unbroken;
         PERFORM begin_epoch_if_needed();
     END LOOP;
@@ -282,6 +285,8 @@ class PostgresJournal(SqlStore):
     """Whether this process has opened the object store for a rehearsal; None if it does not matter."""
     site: str | None = None
     """Where this process finds the database (`name_site`); None if it does not know."""
+    has_private_store = False
+    """Whether no clone can share the object store, so that the site does not matter there."""
     highest_sign = 0
     """The last sign of life in the object store that this process has found recorded, in any copy of its database."""
 
@@ -332,7 +337,8 @@ class PostgresJournal(SqlStore):
     async def read_signs(self, location: SignLocation) -> tuple[int, bool]:
         """Return the number of the last known sign of life, and whether the database has given signs at this site."""
         rows = await self._database.fetch(_READ_SIGNS.format(location=location), {"site": self.site})
-        return (rows[0][0], rows[0][1]) if rows else (0, True)
+        number, is_known_site = rows[0] if rows else (0, True)
+        return number, is_known_site or (location == "store" and self.has_private_store)
 
     async def record_sign(self, location: SignLocation, number: int, *, step: int) -> int:
         """Record the signs up to a number as known, and `step` further ones. Returns the number of the last."""
@@ -398,25 +404,28 @@ class PostgresJournal(SqlStore):
     # ------------------------------------------------------------ the place of the backups
 
     async def is_place_checked(self, place: str) -> bool:
-        """Return whether this copy of the database was compared with a place, or waits because of it."""
+        """Return whether this copy of the database was compared with a place."""
         return bool(await self._read_value(_IS_PLACE_CHECKED, place=place))
 
     async def record_place_check(self, place: str, hold: str | None) -> None:
         """Record the result of the comparison with a place."""
-        await self._change(f"{_WITHOUT_WAITING}; {_ADD_WATCH}; {_RECORD_PLACE_CHECK}", place=place, hold=hold)
+        statements = f"{_WITHOUT_WAITING}; {_ADD_WATCH}; {_RELEASE_MAIL}; {_RECORD_PLACE_CHECK}"
+        await self._change(statements, place=place, hold=hold)
 
-    async def start_without_place(self, place: str) -> None:
-        """Skip numbers, and suspend the present sessions and submissions until `record_place_check`."""
-        await self._change(f"{_BEGIN_DOUBT}; {_SKIP_UNKNOWN_EPOCHS}", place=place)
+    async def start_without_place(self, place: str) -> bool:
+        """Skip numbers, and let the present submissions wait for some minutes. Returns False if that is done."""
+        is_first = await self._change(_BEGIN_DOUBT, place=place)
+        await self.skip_unknown_epochs()
+        return is_first
 
     async def find_awaited_place(self) -> str | None:
-        """Return the place because of which the database waits, or has suspended sessions and submissions."""
+        """Return the place that makes the database wait, or that has not answered since a start."""
         place: str | None = await self._read_value(f"SELECT (SELECT place FROM journal_watch WHERE {_AWAITS_PLACE})")
         return place
 
     async def forget_place_check(self) -> None:
         """End the waiting because of a place."""
-        await self._change(f"{_WITHOUT_WAITING}; {_FORGET_PLACE_CHECK}")
+        await self._change(f"{_WITHOUT_WAITING}; {_RELEASE_MAIL}; {_FORGET_PLACE_CHECK}")
 
     async def skip_unknown_epochs(self) -> None:
         """Skip the numbers that a history after a snapshot may have used. Only the first of all nodes does that."""

@@ -15,6 +15,7 @@ _IS_DELAYED: Final = SqlStatement("SELECT is_item_delayed(%(job)s, %(item)s)")
 _DUE: Final = SqlStatement("""
 SELECT item FROM stuck_items WHERE job = %(job)s AND due_at <= now() ORDER BY due_at, item LIMIT %(limit)s
 """)
+_ITEMS: Final = SqlStatement("SELECT item FROM stuck_items WHERE job = %(job)s ORDER BY item")
 _SUMMARY: Final = SqlStatement("""
 SELECT DISTINCT ON (job) job, count(*) OVER (PARTITION BY job), item, since, error
   FROM stuck_items WHERE expires_at > now() ORDER BY job, since, item
@@ -41,6 +42,10 @@ class PostgresStuckItems(SqlStore):
     @returns_deferred
     async def list_due(self, job: str, *, limit: int) -> list[str]:
         return [item for (item,) in await self._database.fetch(_DUE, {"job": job, "limit": limit})]
+
+    @returns_deferred
+    async def list_items(self, job: str) -> list[str]:
+        return [item for (item,) in await self._database.fetch(_ITEMS, {"job": job})]
 
     @returns_deferred
     async def summarize(self) -> list[StuckWork]:
