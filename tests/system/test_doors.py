@@ -6,8 +6,8 @@ from pathlib import Path
 import click
 from twisted.trial import unittest
 
+from sora.admin.audit_rules import is_recorded_command
 from sora.admin.cli import main
-from sora.admin.command_audit import READ_ONLY_WORDS
 from sora.admin.manual import NAME, iterate_commands
 from sora.administration.operations.table import OPERATIONS as ADMIN_OPERATIONS
 from sora.servers.user_api.table import OPERATIONS as USER_OPERATIONS
@@ -25,7 +25,7 @@ READING_COMMANDS = (
     "uploader status; version"
 )
 NOT_STEPS = {
-    "changes nothing, although its name does not say so": (
+    "changes nothing, although it is audited": (
         "affinity get; cache metrics; cluster members; completion; config grants; directory test; dns; manual; "
         "messages search; migrate down; relay destinations; web-server"
     ),
@@ -105,9 +105,11 @@ class DoorTests(unittest.SynchronousTestCase):
         self.assertEqual(sorted(outside), [], "add a step (docs/develop/system-test.md), or a reason to NOT_STEPS")
 
     def test_audit_trail_leaves_out_only_the_commands_that_read(self) -> None:
-        left_out = {name for name in list_commands() if READ_ONLY_WORDS.intersection(name.replace("-", " ").split())}
+        left_out = list_commands() & {
+            typed.removeprefix(f"{NAME} ") for typed, one in iterate_commands(main) if not is_recorded_command(one, {})
+        }
         self.assertEqual(
-            sorted(left_out), sorted(READING_COMMANDS.split("; ")), "a changing command needs another name"
+            sorted(left_out), sorted(READING_COMMANDS.split("; ")), "only a reading command may have @reads_only"
         )
 
     def test_no_reason_is_given_for_a_step_or_for_something_that_does_not_exist(self) -> None:

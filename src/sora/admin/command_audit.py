@@ -1,39 +1,79 @@
-"""Records changes by `sora-admin` in the audit log: the caller, the command and its parameters without secrets."""
+"""Records the commands of `sora-admin` in the audit log: who ran which, with which values, and how it ended.
+
+A record is written before its command changes anything, and gets its outcome afterwards. `audit_rules` has the
+declarations that decide what it contains.
+"""
 
 import os
 import pwd
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import asynccontextmanager
 from datetime import UTC, datetime
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
 
+import attrs
 import click
+from click.core import ParameterSource
+
+from sora.admin.audit_rules import (
+    PRIVATE_TEXT,
+    UnrecordedOption,
+    is_recorded_command,
+    is_undeclared_text,
+    list_account_parameters,
+)
+from sora.admin.terminal import print_note
+from sora.core.errors import SoraError, Temporary
 
 if TYPE_CHECKING:
+    from twisted.internet.interfaces import IReactorTime
+
+    from sora.core.process_requests import CallingCommand
     from sora.storage.interfaces.mail_store import MailStore
 
-READ_ONLY_WORDS: Final = frozenset(
-    {
-        *("audit", "check", "deleted", "explain", "export", "health", "list", "log"),
-        *("show", "stats", "status", "trace", "uses", "verify", "version"),
-    }
-)
-"""Words in the names of commands that change nothing."""
-_ACCOUNT_PARAMETERS: Final = ("email", "account", "user", "owner")
-"""Names of parameters that contain the account of a command."""
-_RECORDED_PARAMETERS: Final = frozenset(
-    {
-        *("add_aliases", "aliases", "remove_aliases", "free_address", "status", "reason", "protocols", "networks"),
-        *("domain", "domains", "group", "name", "names", "identifier", "rights", "which", "id", "ids", "recipients"),
-        *("other_domain", "main_domain", "widen_anyone"),
-        *("successor", "refuse", "pass_lists", "open_folders"),
-        *("mailbox", "mailboxes", "messages", "into", "since", "until", "quota", "storage", "file"),
-        *("members", "senders", "existing"),
-        *("targets", "keep_copy", "members_may_send", "emails", "at", "flags_only"),
-    }
-)
-"""Parameters that are recorded. None of them contains a secret."""
-_PASSWORD_PARAMETERS: Final = ("password", "password_from", "password_hash", "password_hash_stdin", "password_stdin")
-"""Only the word `password` is recorded for these."""
-_DETAIL_MAX: Final = 500
+OUTCOME_TIMEOUT: Final = 10.0
+"""Seconds for which a command that has ended waits for the database to record that."""
+_RECORD_KEY: Final = "sora.admin.record"
+
+
+@attrs.define
+class CommandRecord:
+    """What is known of the current command besides its parameters."""
+
+    write_outcome: Callable[[int], Awaitable[None]] | None = None
+    """Completes the record; None unless one waits for its outcome."""
+    has_password: bool = False
+    """Whether a new password was read, in whichever way."""
+    has_changed: bool = False
+    """Whether an operation has changed something."""
+    refusal: SoraError | None = None
+    """The last error of an operation that should have changed something. The command may have gone on."""
+    has_problems: bool = False
+    """A command sets this if it runs to its end, but leaves some of its work undone."""
+
+    def find_status(self, error: BaseException | None) -> int:
+        """Return the outcome of a command that has ended, perhaps with an exception."""
+        error = error or self.refusal
+        if error is None and not self.has_problems:
+            return HTTPStatus.OK
+        from sora.rest.problem import find_error_status
+        from sora.storage.interfaces.audit_trail import PARTLY_DONE
+
+        if error is None or self.has_changed:
+            return PARTLY_DONE
+        if isinstance(error, SystemExit | click.ClickException | click.Abort):
+            return HTTPStatus.UNPROCESSABLE_ENTITY
+        status = find_error_status(error)
+        # An error of the command's own work, such as a backup, may come after a part of that work.
+        is_own_error = status is HTTPStatus.UNPROCESSABLE_ENTITY and error is not self.refusal
+        return HTTPStatus.INTERNAL_SERVER_ERROR if is_own_error else status
+
+
+def get_command_record() -> CommandRecord:
+    """Return the record of the current command."""
+    context = click.get_current_context(silent=True)
+    return CommandRecord() if context is None else context.meta.setdefault(_RECORD_KEY, CommandRecord())
 
 
 def find_caller() -> str:
@@ -49,44 +89,93 @@ def find_caller() -> str:
 def describe_command() -> dict[str, Any] | None:
     """Return the fields of the audit event for the current command, or None if it changes nothing."""
     context = click.get_current_context(silent=True)
-    if context is None:
+    if context is None or not is_recorded_command(context.command, context.params):
         return None
-    parameters = context.params
-    words = context.command_path.split()[1:]
-    reads = any(part in READ_ONLY_WORDS for word in words for part in word.split("-"))
-    if not words or (reads and not parameters.get("repair")) or parameters.get("dry_run"):
-        return None
-    whose = [str(parameters[name]) for name in _ACCOUNT_PARAMETERS if isinstance(parameters.get(name), str)]
-    whose += parameters.get("emails") or ()
-    shown_words = [
-        f"{name}={_format_value(value)}"
-        for name, value in sorted(parameters.items())
-        if name in _RECORDED_PARAMETERS and value
-    ]
-    if any(parameters.get(name) for name in _PASSWORD_PARAMETERS):
-        shown_words.append("password")
+    values = context.params
+    account = next((one for one in list_account_parameters(context.command) if values.get(str(one.name))), None)
+    named = "" if account is None else values[str(account.name)]
+    words = {"password"} if get_command_record().has_password else set()
+    for parameter in context.command.params:
+        name = str(parameter.name)
+        is_given = name in values and context.get_parameter_source(name) is not ParameterSource.DEFAULT
+        is_account = parameter is account and isinstance(named, str)
+        if is_given and values[name] != () and not is_account and not isinstance(parameter, UnrecordedOption):
+            is_private = parameter.type is PRIVATE_TEXT or is_undeclared_text(parameter)
+            words.add(name if is_private else f"{name}={_format_value(values[name])}")
     return {
-        "action": " ".join(words),
+        "action": context.command_path.removeprefix(context.find_root().command_path).strip(),
         "who": find_caller(),
         "protocol": "admin",
-        "email": whose[0] if whose else "",
-        "detail": " ".join(shown_words)[:_DETAIL_MAX],
+        "email": (named if isinstance(named, str) else named[0]).lower(),
+        "detail": " ".join(sorted(words)),
     }
 
 
 def _format_value(value: Any) -> str:
-    if isinstance(value, tuple | list | frozenset):
-        return ",".join(map(_format_value, value))
-    return str(getattr(value, "name", "-") if hasattr(value, "read") else value)
+    from sora.administration.audit_details import format_recorded_value
+
+    if hasattr(value, "read"):
+        value = getattr(value, "name", "-")
+    elif isinstance(value, Mapping):
+        value = tuple(value.items())
+    return format_recorded_value(value)
 
 
-async def record_command(store: "MailStore") -> None:
-    """Record the current command before it makes changes. Raises the store's errors."""
+def describe_origin() -> "CallingCommand | None":
+    """Return the current command as the origin of the operations that it calls; None if it changes nothing."""
+    fields = describe_command()
+    if fields is None:
+        return None
+    return {
+        "who": fields["who"],
+        "action": None if get_command_record().write_outcome is None else fields["action"],
+        "has_account": bool(fields["email"]),
+        "parameters": [word.partition("=")[0] for word in fields["detail"].split(" ")],
+    }
+
+
+async def begin_record(store: "MailStore", clock: "IReactorTime") -> None:
+    """Record the current command before it makes changes, within `record_outcome`. Raises the store's errors."""
+    from sora import aio
     from sora.storage.interfaces.audit_trail import AuditEvent
 
-    fields = describe_command()
-    if fields is not None:
-        await store.audit_trail.write_events([AuditEvent(at=datetime.now(UTC), **fields)])
+    if (fields := describe_command()) is None:
+        return
+    event_id = await store.audit_trail.begin_event(AuditEvent(at=datetime.now(UTC), **fields))
+
+    async def write_outcome(status: int) -> None:
+        writing = store.audit_trail.end_event(event_id, status)
+        await aio.timeout(writing, OUTCOME_TIMEOUT, clock, lambda: Temporary("the database does not answer"))
+
+    get_command_record().write_outcome = write_outcome
+
+
+@asynccontextmanager
+async def record_outcome() -> AsyncIterator[CommandRecord]:
+    """Complete the record of the current command, if it has one, with the outcome of a block."""
+    record, failure = get_command_record(), None
+    try:
+        yield record
+    except BaseException as error:
+        failure = error
+        raise
+    finally:
+        write_outcome, record.write_outcome = record.write_outcome, None
+        if write_outcome is not None:
+            try:
+                await write_outcome(int(record.find_status(failure)))
+            except SoraError as error:
+                print_note(f"warning: the audit log does not say how this command ended: {error}")
+
+
+async def record_command(store: "MailStore", status: int | None = None) -> None:
+    """Record the current command in one step: it has ended with a status, or only examines. Raises store errors."""
+    from sora.storage.interfaces.audit_trail import AuditEvent
+
+    if (fields := describe_command()) is not None:
+        await store.audit_trail.write_events(
+            [AuditEvent(at=datetime.now(UTC), status=status and int(status), **fields)]
+        )
 
 
 async def record_export(store: "MailStore", email: str, path: str) -> None:
@@ -99,6 +188,6 @@ async def record_export(store: "MailStore", email: str, path: str) -> None:
         who=find_caller(),
         protocol="admin",
         email=email,
-        detail=f"path={os.path.abspath(path)}"[:_DETAIL_MAX],
+        detail=f"path={os.path.abspath(path)}",
     )
     await store.audit_trail.write_events([event])

@@ -15,6 +15,7 @@ import attrs
 import click
 from click.core import ParameterSource
 
+from sora.admin.command_audit import begin_record, get_command_record, record_outcome
 from sora.admin.terminal import json_option as json_option
 from sora.admin.terminal import print_json as print_json
 from sora.admin.terminal import print_note
@@ -174,8 +175,6 @@ class Invocation:
 
         `waits`: the command is long, and waits through outages of the object store.
         """
-        from sora.admin.command_audit import record_command
-
         self.load_configuration()
 
         async def main(reactor: "Reactor") -> T:
@@ -184,9 +183,10 @@ class Invocation:
                 if waits:
                     storage.on_outage = print_note
                 storage.doubt_addresses()
-                await record_command(storage.store)
-                await _warn_of_former_holder(storage)
-                return await work(storage, reactor)
+                async with record_outcome():
+                    await begin_record(storage.store, reactor)
+                    await _warn_of_former_holder(storage)
+                    return await work(storage, reactor)
             finally:
                 await storage.close()
 
@@ -239,8 +239,13 @@ class Invocation:
 
     def run_in_server(self, server: "ServerConnection", work: "Callable[[OperationCaller], Work[T]]") -> T:
         """Run `work` with the operations of a server. An expected error ends the command with its text."""
+
+        async def run_work() -> T:
+            async with record_outcome():
+                return await work(_note_changes(server))
+
         with closing(server):
-            return self._run_to_exit(lambda: _run_without_reactor(work(server)))
+            return self._run_to_exit(lambda: _run_without_reactor(run_work()))
 
     def _run_here(self, work: "Callable[[OperationCaller], Work[T]]", *, database: bool, waits: bool) -> T:
         from sora.admin.client.local_caller import make_caller_without_database, make_local_caller
@@ -250,7 +255,7 @@ class Invocation:
             return self._run_to_exit(lambda: _run_without_reactor(work(make_caller_without_database(configuration))))
 
         def run_operations(storage: Any, reactor: "Reactor") -> "Work[T]":
-            return work(make_local_caller(configuration, storage, reactor))
+            return work(_note_changes(make_local_caller(configuration, storage, reactor)))
 
         return self.run_with_storage(run_operations, waits=waits)
 
@@ -320,6 +325,26 @@ class Invocation:
             # The terminal shows `^C` at the beginning of this line.
             click.echo(err=True)
             sys.exit(INTERRUPTED)
+
+
+def _note_changes(api: "OperationCaller") -> "OperationCaller":
+    """Return a caller that notes, for the outcome of the current command, which changes succeed and which do not."""
+    from sora.admin.client.operation_caller import find_operation
+
+    record = get_command_record()
+
+    async def call(handler: "Handler[T]", /, **values: Any) -> T:
+        if not find_operation(handler).changes:
+            return await api(handler, **values)
+        try:
+            result = await api(handler, **values)
+        except SoraError as error:
+            record.refusal = error
+            raise
+        record.has_changed = True
+        return result
+
+    return call
 
 
 async def _select_cell(configuration: "Configuration", reactor: "Reactor") -> "Configuration":

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import click
 
+from sora.admin.audit_rules import ACCOUNT_TEXT, UnrecordedOption, names_account
 from sora.admin.client.operation_caller import NULL
 from sora.admin.terminal import print_note
 from sora.core import account_name
@@ -99,8 +100,8 @@ def parse_limit(text: str, parse: Callable[[str], int]) -> object:
     return number
 
 
-address_callback = make_callback(parse_listed_address)
-new_address_callback = make_callback(parse_new_address)
+address_callback = names_account(make_callback(parse_listed_address))
+new_address_callback = names_account(make_callback(parse_new_address))
 domain_callback = make_callback(parse_domain)
 moment_callback = make_callback(parse_moment)
 size_callback = make_callback(parse_size)
@@ -110,7 +111,7 @@ jobs_option = click.option(
     "--jobs", type=click.IntRange(1, 64), default=2, show_default=True, help="Accounts at the same time."
 )
 progress_option = click.option(
-    "--progress/--no-progress", default=None, help="Show the progress. Default: on a terminal."
+    "--progress/--no-progress", default=None, help="Show the progress. Default: on a terminal.", cls=UnrecordedOption
 )
 message_max_option = click.option(
     "--message-max",
@@ -136,7 +137,7 @@ def add_account_argument(*, before: str | None = None) -> Callable[[F], F]:
     """
 
     def add(command: F) -> F:
-        @click.argument("account", required=False)
+        @click.argument("account", required=False, type=ACCOUNT_TEXT)
         @click.option("--email", callback=address_callback, help="The account, if it is not named as ACCOUNT.")
         @wraps(command)
         def named(*arguments: Any, account: str | None, email: str | None, **others: Any) -> Any:

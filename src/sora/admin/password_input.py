@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING, Any, Final
 import attrs
 import click
 
+from sora.admin.audit_rules import PRIVATE_TEXT
+from sora.admin.command_audit import get_command_record
 from sora.admin.invocation import exit_refused
 from sora.admin.terminal import print_note
 
@@ -39,6 +41,11 @@ class PasswordInput:
 
         If a password is required but not given, the command asks for it.
         """
+        secret = self._read_secret(required=required)
+        get_command_record().has_password = bool(secret)
+        return secret
+
+    def _read_secret(self, *, required: bool) -> dict[str, str]:
         if sum(value not in (None, False) for value in attrs.astuple(self)) > 1:
             raise click.UsageError("give the password in one way only")
         if self.password is not None or self.password_hash is not None:
@@ -64,13 +71,16 @@ _password_from_option: Final = click.option(
     "--password-from",
     metavar="PLACE",
     help="Read the password from a file or the environment: file:PATH, env:NAME.",
+    type=PRIVATE_TEXT,
 )
 
 
 def add_password_options(command: Any) -> Any:
     """Add the options for a password to a command."""
     for option in (
-        click.option("--password-hash", help="A password hash from another mail server; others can see it."),
+        click.option(
+            "--password-hash", help="A password hash from another mail server; others can see it.", type=PRIVATE_TEXT
+        ),
         click.option(
             "--password-hash-stdin",
             is_flag=True,
@@ -78,7 +88,7 @@ def add_password_options(command: Any) -> Any:
         ),
         _password_from_option,
         click.option("--password-stdin", is_flag=True, help="Read the password from standard input, one line."),
-        click.option("--password", help="The password; others can see it in the process list."),
+        click.option("--password", help="The password; others can see it in the process list.", type=PRIVATE_TEXT),
     ):
         command = option(command)
     return command

@@ -18,6 +18,8 @@ from typing import Any, Final, TypeVar
 import attrs
 import click
 
+from sora.admin.audit_rules import UnrecordedOption
+
 T = TypeVar("T")
 _CONTROLS: Final = re.compile(
     "[\x00-\x08\x0b-\x1f\x7f-\x9f\u200e\u200f\u202a-\u202e\u2028\u2029\u2066-\u2069\ud800-\udfff]"
@@ -266,6 +268,6 @@ def confirm_at_terminal(question: str, *, yes: bool) -> None:
     confirm(question, yes=yes or not sys.stdin.isatty())
 
 
-yes_option = click.option("--yes", "--confirm", "-y", "yes", is_flag=True, help="Do not ask.")
+yes_option = click.option("--yes", "--confirm", "-y", "yes", is_flag=True, help="Do not ask.", cls=UnrecordedOption)
 dry_run_option = click.option("--dry-run", is_flag=True, help="Show what would be done, and change nothing.")
-json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.", cls=UnrecordedOption)

@@ -42,12 +42,15 @@ const ACTIONS = {
   "audit.master": ["sign in"],
   "audit.queue": ["retry queued", "retry failed", "relay retry"],
   "audit.dropped": ["delete queued", "relay delete"],
-  "audit.unblocked": ["clear throttle", "throttle clear"],
+  "audit.unblocked": ["forgive", "throttle clear"],
 };
 const KEYS = new Map(Object.entries(ACTIONS).flatMap(([key, actions]) => actions.map((action) => [action, key])));
 /** The actions whose parameters say what was changed. */
 const WITH_CHANGES =
   /^((create|update) (account|profile|team)|set (password|(storage )?quota|forward)|accounts (create|update)|quota set|forwards set)$/;
+
+/** The statuses of commands that have neither succeeded nor failed, each with its text. */
+const OPEN_OUTCOMES = { 102: "audit.unfinished", 207: "audit.incomplete" };
 
 /** The values of `daily_mail`, each with its text. */
 const KINDS = { false: "audit.kind-administration", true: "audit.kind-mail", "": "audit.kind-all" };
@@ -103,14 +106,14 @@ function describeShares(text = "", makeValues) {
 function listChanges(given, email) {
   const has = (...names) => names.some((name) => name in given);
   const listing = (key, ...names) => has(...names) && [key, { list: readList(names.map((name) => given[name] ?? "").join()) }];
-  const storage = given.storage ?? given.storage_quota;
+  const storage = (given.storage ?? given.storage_quota ?? given.quota)?.replace(/^none$/, "");
   return [
     has("password", "password_hash", "no_password") && ["audit.password"],
     has("status") && [given.status === "suspended" ? "audit.suspended" : "audit.activated"],
     has("name") && ["audit.name"],
-    listing("audit.aliases", "aliases", "add_aliases"),
+    listing("audit.aliases", "aliases", "added"),
     has("primary", "make_primary") && ["audit.primary", { email: decode(given.primary ?? email) }],
-    listing("audit.removed-aliases", "removed_aliases", "remove_aliases"),
+    listing("audit.removed-aliases", "removed_aliases", "removed"),
     storage !== undefined &&
       (storage ? ["audit.limit", { limit: /^\d+$/.test(storage) ? formatSize(Number(storage)) : storage }] : ["audit.no-limit"]),
     has("default_storage") && ["audit.default-limit"],
@@ -132,30 +135,38 @@ function listChanges(given, email) {
 }
 
 /** Return what an event says, as pairs of a text's key and its values. */
-function listSentences({ action, email, mailbox, detail, messages }) {
+function listSentences({ action, email, mailbox, detail, messages, status }) {
   const { path, words, given } = readDetail(detail);
   if (action === "set own forward") return [detail ? ["audit.forward", { list: detail }] : ["audit.no-forward"]];
-  if (action === "set factor requirement")
-    return [[given.required === "true" ? "audit.factor-required" : "audit.factor-optional", { domain: path[1] }]];
-  const key = KEYS.get(action);
+  if (action === "set factor requirement" && "required" in given) {
+    const domain = path[1] ?? given.domain;
+    return [[given.required === "true" ? "audit.factor-required" : "audit.factor-optional", { domain }]];
+  }
+  // Older records of this command have no status, and lack `off`.
+  if (action === "second-factor require" && status)
+    return [[given.off ? "audit.factor-optional" : "audit.factor-required", { domain: given.domain }]];
+  // The usual sentence would be wrong for a dry run, and for rights that are denied.
+  const key = given.dry_run || given.negative ? undefined : KEYS.get(action);
+  if (key === "audit.deleted" && given.purge && email) return [["audit.purged"]];
   // Every new account gets these.
   if (key === "audit.created") for (const name of ["name", "password", "password_hash"]) delete given[name];
-  const changes = WITH_CHANGES.test(action) ? listChanges(given, email) : [];
+  const changes = email && WITH_CHANGES.test(action) ? listChanges(given, email) : [];
   const values = {
     count: messages,
-    folder: nameMailbox(mailbox || given.mailbox || ""),
+    folder: nameMailbox(mailbox || decode(given.mailbox ?? "")),
     target: nameMailbox(detail.replace(/^into /, "")),
     other: nameIdentifier(/^(acl|senders)$/.test(path.at(-2)) && path.length > 3 ? path.at(-1) : decode(given.identifier ?? "")),
     rights: nameRights(given.rights ?? ""),
     recipients: readList(given.to),
-    list: given.group ?? (path[0] === "groups" ? path[1] : path.at(-1)),
+    list: given.group ?? given.alias ?? (path[0] === "groups" ? path[1] : path.at(-1)),
     domains: readList(given.domains) || (words && words !== "everything" && path[0] ? words : t("administrators.everything")),
   };
   if (key && (email || /queue|dropped|unblocked/.test(key))) return [[key, values], ...changes];
   if (changes.length) return changes;
-  if (WITH_CHANGES.test(action)) return [["audit.changed"]];
-  const subject = email || path.slice(1).join(" ") || words;
-  return [[subject ? "audit.other-about" : "audit.other", { action, email: subject }]];
+  const parameters = words.split(" ").map(decode).join(" ");
+  if (email && WITH_CHANGES.test(action)) return [["audit.changed", { parameters }]];
+  const subject = email || path.slice(1).join(" ");
+  return [[subject ? "audit.other-about" : "audit.other", { action, email: subject, parameters }]];
 }
 
 /** A call that gives a person the folders of others is also recorded for each owner. Keep only the call itself. */
@@ -169,11 +180,12 @@ function dropRepeatedShares(events) {
 function eventRow(event) {
   const { at, email, protocol, peer, status } = event;
   const who = event.who === "(configured)" ? t("audit.configured-key") : event.who || t("audit.server");
-  const line = ([key, values]) => html`<p>${sentence(key, { who, email, ...values })}</p>`;
+  const line = ([key, values]) =>
+    html`<p>${sentence(key, { who, email, ...values })}${when(values?.parameters, () => ` (${values.parameters})`)}</p>`;
+  const outcome = status >= 400 ? (status >= 500 ? "audit.failed" : "audit.refused") : OPEN_OUTCOMES[status];
   const door = { admin: "sora-admin", http: "" }[protocol] ?? protocol.toLocaleUpperCase(locale);
   return html`<li class=${status >= 400 ? "refused" : ""}>${avatar({ email: who })}
-    <div class="what">${when(status >= 400, () =>
-      tag(t(status >= 500 ? "audit.failed" : "audit.refused"), "deleted"))}${listSentences(event).map(line)}
+    <div class="what">${when(outcome, () => tag(t(outcome), "deleted"))}${listSentences(event).map(line)}
       <span class="about"><time datetime=${at}>${mediumDate(at)}</time>${[door, peer].filter(Boolean).map((one) => ` · ${one}`)}</span></div></li>`;
 }
 

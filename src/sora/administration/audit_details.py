@@ -1,68 +1,91 @@
-"""Describes what a call changes, for the audit log: `: status=suspended password`."""
+"""The words of audit records, such as `status=suspended password`, and the other names of their actions."""
 
+import re
 import sys
+from collections.abc import Iterable, Mapping
+from datetime import datetime
 from enum import Enum
 from typing import Any, Final
 
 import attrs
 
-from sora.administration.operations.administrators import SetAdministrator
-from sora.administration.operations.profile_changes import OwnShareChange, ProfileFields
-from sora.core.rights import format_rights
-from sora.rest.operation import ValuePlace, find_values
+from sora.rest.operation import Operation, find_values, read_values
+from sora.rest.value_kinds import AuditRule
 
-_WITH_VALUES: Final = frozenset(
-    {
-        *("status", "make_primary", "primary", "aliases", "removed_aliases", "storage", "default_storage"),
-        *("storage_quota", "targets", "keep_copy", "members_may_send", "required", "identifier", "rights", "purge"),
-        *("joined_lists", "left_lists", "successor", "joined_groups", "left_groups", "shares", "received_shares"),
-        *("refuse", "pass_lists", "open_folders"),
-        "vacation_enabled",
-        "main_domain",
-        *("members", "existing", "added_members", "removed_members", "added_senders", "removed_senders"),
-    }
-)
-"""Parameters that are recorded. None of them contains a secret."""
-_WITHOUT_VALUES: Final = frozenset({"password", "password_hash", "no_password", "name", "vacation_text", "reply"})
-"""Parameters of which only the name is recorded."""
-_LISTED_MAX: Final = 20
+REFUSED_LIST_MAX: Final = 20
 """Members of a list that are recorded for a refused call. The number of the others follows, as `+7`."""
+_URL_CREDENTIALS: Final = re.compile(r"\A([a-z0-9]{1,20}://)\S*@")
+_SEPARATOR: Final = re.compile("[ ,=%]")
 
 
-def describe_parameters(command: Any, *, is_refused: bool) -> str:
-    """Return the end of an event's detail, with the parameters that are neither in the path nor at their default."""
-    if isinstance(command, SetAdministrator):
-        return f": {', '.join(command.domains) or 'everything'}"
-    listed_max = _LISTED_MAX if is_refused else sys.maxsize
-    words = [
-        name if name in _WITHOUT_VALUES else f"{name}={_format_value(getattr(command, name), listed_max)}"
-        for name, (value, default) in find_values(type(command)).items()
-        if (name in _WITH_VALUES or name in _WITHOUT_VALUES)
-        and value.place is not ValuePlace.PATH
-        and getattr(command, name) != default
-    ]
-    return f": {' '.join(words)}" if words else ""
+def require_audit_rules(operations: Iterable[Operation[Any]]) -> None:
+    """Raise `TypeError` if a recorded operation has free text and does not say whether it may be recorded."""
+    commands = [operation.command for operation in operations if operation.changes and operation.audited]
+    while commands:
+        command = commands.pop()
+        for name, (parameter, _) in find_values(command).items():
+            if parameter.kind.audit is None:
+                raise TypeError(f"{command.__name__}.{name} is free text: add audit=AuditRule.VALUE or NAME_ONLY")
+            commands += filter(None, [parameter.kind.members])
 
 
-def describe_given_rights(command: Any, reader: str) -> dict[str, str]:
-    """Return, for each other account in whose mailboxes a call changes rights, the end of an event's detail."""
-    shares: dict[str, list[OwnShareChange]] = {}
-    for one in command.received_shares if isinstance(command, ProfileFields) else ():
-        change = OwnShareChange(identifier=reader, mailbox=one.mailbox, rights=one.rights)
-        shares.setdefault(one.owner, []).append(change)
-    return {owner: f": shares={_format_value(tuple(changes))}" for owner, changes in shares.items()}
+def describe_values(command: type, values: Mapping[str, Any], *, is_refused: bool) -> str:
+    """Return the words for those values of a command that differ from their defaults."""
+    listed_max = REFUSED_LIST_MAX if is_refused else sys.maxsize
+    words = []
+    for name, (parameter, default) in find_values(command).items():
+        if name not in values or values[name] == default:
+            continue
+        if parameter.kind.audit is AuditRule.VALUE:
+            words.append(f"{name}={format_recorded_value(values[name], listed_max)}")
+        elif parameter.kind.audit is AuditRule.VALUE_ONLY:
+            words.append(format_recorded_value(values[name], listed_max).replace(",", ", "))
+        else:
+            words.append(name)
+    return " ".join(words)
 
 
-def _format_value(value: Any, listed_max: int = sys.maxsize) -> str:
+def format_recorded_value(value: Any, listed_max: int = sys.maxsize) -> str:
     """Return a value without spaces. Commas separate the members of a list, and colons the fields of an object."""
-    if isinstance(value, tuple):
+    if isinstance(value, tuple | list):
         others = [f"+{len(value) - listed_max}"] if len(value) > listed_max else []
-        return ",".join([*map(_format_value, value[:listed_max]), *others])
-    if attrs.has(type(value)):
-        return ":".join(map(_format_value, attrs.asdict(value, recurse=False).values()))
-    if isinstance(value, frozenset):
-        return format_rights(value)
+        return ",".join([*map(_format_member, value[:listed_max]), *others])
+    return _format_member(value)
+
+
+def _format_member(value: Any) -> str:
     if isinstance(value, bool):
         return str(value).lower()
+    if isinstance(value, int):
+        return str(value)
+    if isinstance(value, tuple):
+        return ":".join([_format_member(part).replace(":", "%3A") for part in value])
+    if isinstance(value, frozenset):
+        from sora.core.rights import format_rights
+
+        return format_rights(value)
+    if isinstance(value, datetime):
+        return value.isoformat(timespec="seconds")
+    if attrs.has(type(value)):
+        members, declared = read_values(value), find_values(type(value)).items()
+        return _format_member(tuple(members[name] for name, (one, _) in declared if one.kind.audit is AuditRule.VALUE))
     text = "" if value is None else str(value.value if isinstance(value, Enum) else value)
-    return "".join(f"%{ord(one):02X}" if one in " ,:=%" else one for one in text)
+    return _SEPARATOR.sub(lambda match: f"%{ord(match[0]):02X}", _URL_CREDENTIALS.sub(r"\1", text))
+
+
+def list_recorded_names(operation: Operation[Any]) -> list[tuple[str, str]]:
+    """Return the actions of the records that stand for an operation, each with a parameter that it needs, or ""."""
+    return [name.partition(": ")[::2] for name in (operation.action, *operation.also_recorded_as)]
+
+
+def find_same_actions(operations: Iterable[Operation[Any]], action: str) -> list[tuple[str, str]]:
+    """Return all ways to do the action with this whole name, as `list_recorded_names` does."""
+    same: set[tuple[str, str]] = set()
+    partly_same: set[tuple[str, str]] = set()
+    for operation in operations:
+        names = list_recorded_names(operation)
+        if (action, "") in names:
+            same.update(names)
+        elif any(action == name for name, _ in names):
+            partly_same.add((operation.action, ""))
+    return sorted(same or partly_same)

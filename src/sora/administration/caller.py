@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from sora.mail.reading.part_reader import BackgroundRunner
     from sora.mail.storing.append import Appender
     from sora.recovery.backup.loss_estimate import BackupSetup
+    from sora.rest.operation import Operation
     from sora.storage.interfaces.accounts import AccountRow
     from sora.storage.interfaces.administrators import AdministratorRow
     from sora.storage.interfaces.api_keys import ApiKey
@@ -156,6 +157,8 @@ class ApiServices:
     list_certificate_files: Callable[[], Collection["Path"]] = tuple
     """Returns the files with certificates that the configuration names."""
     load_backup_setup: Callable[[], "BackupSetup"]
+    list_operations: Callable[[], "Iterable[Operation[Any]]"] = tuple
+    """Returns all operations. Few commands need their modules."""
     has_database: bool = True
     """False in a command that only asks the running server."""
     sealed: bool = False

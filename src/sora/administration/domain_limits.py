@@ -1,43 +1,21 @@
 """The limits of a domain's administrator or key. Every call passes `admit_call` before its operation runs.
 
-The parameters of a command are checked by their names, so an operation needs no check of its own. An operation that
+The parameters of a command are checked by their roles, so an operation needs no check of its own. An operation that
 returns rows of several accounts leaves out those that fail `AdministrationCaller.may_open`.
 """
 
 from contextlib import nullcontext, suppress
-from typing import Any, Final
+from typing import Any
 
 import attrs
 
 from sora.administration.account_status import refuse_locked_account
 from sora.administration.caller import AdministrationCaller
-from sora.administration.cell_routing import list_values
 from sora.administration.organisations import admit_customer
 from sora.core.errors import AccountExists, NoSuchAccount, NotPermitted
 from sora.core.ids import AccountId
-from sora.rest.operation import Operation
-
-ACCOUNT_PARAMETERS: Final = ("email", "user_email", "owner", "recipient")
-"""These name an account, by any of its addresses."""
-OTHER_ACCOUNT_PARAMETERS: Final = ("joined_lists", "left_lists", "successor", "owners")
-"""These name further accounts that an operation on one account changes or uses."""
-DOMAIN_PARAMETERS: Final = ("domain", "alias", "aliases", "removed_aliases", "primary")
-"""These name a domain, or addresses that must be in the caller's domain."""
-GROUP_PARAMETERS: Final = ("group", "joined_groups", "left_groups")
-_ABOUT_THE_ADDRESS: Final = frozenset(
-    {"create_account", "create_profile", "create_team", "set_forward", "delete_address", "has_account"}
-)
-"""Operations that give, take or test the address in `email` itself."""
-_TRACE: Final = "trace_message"
-"""Its recipient may be a mistyped address, or one of another server."""
-_DELETION: Final = "delete_account"
-_ASSIGNED_PARAMETERS: Final = {
-    "create_account": ("email", "aliases"),
-    "create_profile": ("email", "aliases"),
-    "update_profile": ("aliases",),
-    "add_alias": ("alias",),
-}
-"""The parameters with the addresses that an operation gives to an account."""
+from sora.rest.operation import Operation, list_texts
+from sora.rest.value_kinds import ValueRole
 
 
 async def admit_call(caller: AdministrationCaller, operation: Operation[Any], command: Any) -> AdministrationCaller:
@@ -48,30 +26,30 @@ async def admit_call(caller: AdministrationCaller, operation: Operation[Any], co
     if caller.key.domain is None:
         return caller
     caller = await admit_customer(caller, caller.key.domain)
-    own_address = ("email",) if operation.name in _ABOUT_THE_ADDRESS else ()
-    for name in list_values(command, *DOMAIN_PARAMETERS, *own_address):
+    for name in list_texts(command, ValueRole.DOMAIN, ValueRole.IN_DOMAIN):
         if not caller.may_see(name):
             raise NotPermitted(f"the key is for {caller.key.domain} only, and {name} is in another domain")
-    if not all(map(caller.may_see, list_values(command, *GROUP_PARAMETERS))):
+    if not all(map(caller.may_see, list_texts(command, ValueRole.GROUP))):
         raise NoSuchAccount("no group has this name")
-    named = list(list_values(command, *ACCOUNT_PARAMETERS))
+    named = list_texts(command, ValueRole.ACCOUNT)
     closed = {} if operation.shows_summary else await _find_superiors(caller, in_all_cells=not named)
     caller = attrs.evolve(caller, closed_accounts=closed)
-    if assigned := list(list_values(command, *_ASSIGNED_PARAMETERS.get(operation.name, ()))):
+    if assigned := list_texts(command, ValueRole.ASSIGNED):
         await _refuse_foreign_addresses(caller, assigned)
     for address in named:
         if address not in assigned:
             # An operation about the address itself answers that it is free, or creates its account.
-            with suppress(NoSuchAccount) if own_address or operation.name == _TRACE else nullcontext():
+            with suppress(NoSuchAccount) if address in list_texts(command, ValueRole.MAY_BE_FREE) else nullcontext():
                 account = await caller.find_account(address, as_holder=True)
                 # It may be an account of the domain's former owner.
-                if account.is_purged and not (operation.shows_summary or operation.name == _DELETION):
+                may_be_purged = operation.shows_summary or address in list_texts(command, ValueRole.MAY_BE_PURGED)
+                if account.is_purged and not may_be_purged:
                     raise NoSuchAccount("the account is deleted for good")
                 if operation.changes:
                     await refuse_locked_account(caller, account)
-    for address in list_values(command, *OTHER_ACCOUNT_PARAMETERS):
+    for address in list_texts(command, ValueRole.OTHER_ACCOUNT, ValueRole.UNLOCKED_ACCOUNT):
         await caller.find_account(address)
-    for address in list_values(command, "owners", "joined_lists"):
+    for address in list_texts(command, ValueRole.UNLOCKED_ACCOUNT):
         await refuse_locked_account(caller, await caller.find_account(address))
     return caller
 

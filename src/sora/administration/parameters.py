@@ -8,7 +8,7 @@ import attrs
 from sora.core import account_name
 from sora.core.errors import AddressInvalid
 from sora.rest.operation import path, query
-from sora.rest.value_kinds import integer, text, without_length
+from sora.rest.value_kinds import AuditRule, ValueRole, integer, text, without_length
 
 PAGE_SIZE_DEFAULT: Final = 100
 PAGE_SIZE_MAX: Final = 1_000
@@ -41,6 +41,8 @@ ADDRESS: Final = without_length(
         check=make_address_parser(account_name.parse_listed_name),
         pattern=ADDRESS_PATTERN,
         examples=["ann@example.org"],
+        role=ValueRole.ACCOUNT,
+        audit=AuditRule.VALUE,
     )
 )
 """An address of an existing account."""
@@ -51,6 +53,8 @@ NEW_ADDRESS: Final = without_length(
         check=make_address_parser(account_name.parse_new_address),
         pattern=rf"^({_LOCAL}|\*)@({_LABEL}\.)*[A-Za-z]([A-Za-z0-9-]{{0,61}}[A-Za-z0-9])?$",
         examples=["ann@example.org", "*@example.org"],
+        role=ValueRole.IN_DOMAIN,
+        audit=AuditRule.VALUE,
     )
 )
 DOMAIN: Final = without_length(
@@ -60,6 +64,8 @@ DOMAIN: Final = without_length(
         check=make_address_parser(account_name.normalize_domain),
         anyOf=[{"pattern": f"^{_DOMAIN}$"}, {"format": "idn-hostname"}],
         examples=["example.org"],
+        role=ValueRole.DOMAIN,
+        audit=AuditRule.VALUE,
     )
 )
 PAGE_SIZE: Final = integer(1, PAGE_SIZE_MAX)
@@ -71,7 +77,9 @@ def _check_person_name(name: str) -> str:
     return name.strip()
 
 
-PERSON_NAME: Final = text(0, 200, check=_check_person_name, pattern=r"^[^\u0000-\u001f\u007f]*$")
+PERSON_NAME: Final = text(
+    0, 200, check=_check_person_name, pattern=r"^[^\u0000-\u001f\u007f]*$", audit=AuditRule.NAME_ONLY
+)
 
 
 def page_size() -> Any:

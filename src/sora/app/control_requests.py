@@ -275,7 +275,7 @@ def run_request(servers: "ProxyListeners", message: RequestMessage) -> Any:
 
 def is_for_operations(message: RequestMessage) -> bool:
     """Tell whether the process with the HTTP API answers a request."""
-    return requests.BEGIN_COMMAND.matches(message) or requests.RUN_OPERATION.matches(message)
+    return any(kind.matches(message) for kind in (requests.BEGIN_COMMAND, requests.RUN_OPERATION, requests.END_COMMAND))
 
 
 def require_same_server(command: requests.CommandStart, configuration: Configuration) -> None:

@@ -137,6 +137,23 @@ class CommandStart(TypedDict):
     """The entry for the audit trail."""
 
 
+class CommandEnd(TypedDict):
+    """The outcome of a command, for the entry in the audit trail whose id `BEGIN_COMMAND` has returned."""
+
+    event_id: int
+    status: int
+
+
+class CallingCommand(TypedDict):
+    """The command that calls an operation, with what its entry in the audit trail has."""
+
+    who: str
+    action: str | None
+    """None: the command has no entry."""
+    has_account: bool
+    parameters: list[str]
+
+
 class OperationCall(TypedDict):
     """An operation of the HTTP API with its parameters."""
 
@@ -146,6 +163,7 @@ class OperationCall(TypedDict):
     body: str
     """Octets as Latin-1."""
     members: Mapping[str, Any] | None
+    origin: CallingCommand | None
 
 
 class OperationOutcome(TypedDict):
@@ -156,7 +174,8 @@ class OperationOutcome(TypedDict):
     notices: list[str]
 
 
-BEGIN_COMMAND: Final = ProcessRequest[CommandStart, None]("begin command", is_for_one_server=True)
+BEGIN_COMMAND: Final = ProcessRequest[CommandStart, int | None]("begin command", is_for_one_server=True)
+END_COMMAND: Final = ProcessRequest[CommandEnd, None]("end command", is_for_one_server=True)
 RUN_OPERATION: Final = ProcessRequest[OperationCall, OperationOutcome]("run operation", is_for_one_server=True)
 
 # ------------------------------------------------------------ answered by each worker; None if one is too slow

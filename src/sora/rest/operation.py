@@ -13,7 +13,7 @@ Requests are parsed by the class, and the OpenAPI document is generated from it:
 """
 
 import json
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from enum import Enum
 from http import HTTPStatus
 from itertools import islice
@@ -23,7 +23,7 @@ from urllib.parse import unquote_to_bytes
 import attrs
 
 from sora.rest.problem import InvalidValue, RequestProblem, make_value_problem
-from sora.rest.value_kinds import RequestValueKind
+from sora.rest.value_kinds import AuditRule, RequestValueKind, ValueRole
 
 C = TypeVar("C")
 """The type of the caller, which also holds the services that operations use."""
@@ -54,33 +54,46 @@ class RequestValue:
     help: str
 
 
-def _declare_value(place: ValuePlace, kind: RequestValueKind, help: str, default: Any) -> Any:
+def _declare_value(
+    place: ValuePlace, kind: RequestValueKind, help: str, default: Any, role: ValueRole | None, audit: AuditRule | None
+) -> Any:
+    kind = attrs.evolve(kind, role=kind.role if role is None else role, audit=audit or kind.audit)
     return attrs.field(default=default, metadata={_KEY: RequestValue(place, kind, help)}, kw_only=True)
 
 
-def path(kind: RequestValueKind, help: str) -> Any:
-    """Declare a parameter in the path, where its name is in braces."""
-    return _declare_value(ValuePlace.PATH, kind, help, attrs.NOTHING)
+def path(kind: RequestValueKind, help: str, *, role: ValueRole | None = None) -> Any:
+    """Declare a parameter in the path, where its name is in braces. Paths are recorded, so it must be no secret."""
+    return _declare_value(ValuePlace.PATH, kind, help, attrs.NOTHING, role, AuditRule.VALUE)
 
 
-def query(kind: RequestValueKind, help: str, default: Any = attrs.NOTHING) -> Any:
-    """Declare a parameter in the query."""
-    return _declare_value(ValuePlace.QUERY, kind, help, default)
+def query(
+    kind: RequestValueKind,
+    help: str,
+    default: Any = attrs.NOTHING,
+    *,
+    role: ValueRole | None = None,
+    audit: AuditRule | None = None,
+) -> Any:
+    """Declare a parameter in the query. `role` and `audit` replace those of the kind."""
+    return _declare_value(ValuePlace.QUERY, kind, help, default, role, audit)
 
 
-def body(kind: RequestValueKind, help: str, default: Any = attrs.NOTHING) -> Any:
-    """Declare a member of the JSON object that is the body."""
-    return _declare_value(ValuePlace.BODY, kind, help, default)
+def body(
+    kind: RequestValueKind,
+    help: str,
+    default: Any = attrs.NOTHING,
+    *,
+    role: ValueRole | None = None,
+    audit: AuditRule | None = None,
+) -> Any:
+    """Declare a member of the JSON object that is the body. `role` and `audit` replace those of the kind."""
+    return _declare_value(ValuePlace.BODY, kind, help, default, role, audit)
 
 
 def raw_body(media_type: str, help: str, *, min_size: int = 0) -> Any:
     """Declare the parameter that receives the whole body. Its handler refuses fewer than `min_size` octets."""
-    return _declare_value(
-        ValuePlace.RAW_BODY,
-        RequestValueKind({"contentMediaType": media_type, "minLength": min_size}, bytes),
-        help,
-        attrs.NOTHING,
-    )
+    kind = RequestValueKind({"contentMediaType": media_type, "minLength": min_size}, bytes)
+    return _declare_value(ValuePlace.RAW_BODY, kind, help, attrs.NOTHING, None, AuditRule.NAME_ONLY)
 
 
 @attrs.frozen
@@ -118,6 +131,39 @@ def find_values(command: type) -> dict[str, tuple[RequestValue, Any]]:
     }
 
 
+def read_values(command: Any) -> dict[str, Any]:
+    """Return the values of a command by the names of its parameters."""
+    return {field.name.removesuffix("_"): getattr(command, field.name) for field in attrs.fields(type(command))}
+
+
+def list_texts(command: Any, *roles: ValueRole) -> list[str]:
+    """Return the different texts of the parameters that have one of some roles, also from lists and objects."""
+    texts: list[str] = []
+    values = read_values(command)
+    for name, (parameter, _) in find_values(type(command)).items():
+        given = values[name] if isinstance(values[name], tuple) else (values[name],)
+        if (members := parameter.kind.members) is not None:
+            # Objects may be many, and few of them have a role.
+            if any(_has_role(member, roles) or member.kind.members for member, _ in find_values(members).values()):
+                texts += [text for one in given if isinstance(one, members) for text in list_texts(one, *roles)]
+        elif _has_role(parameter, roles):
+            texts += [one for one in given if isinstance(one, str)]
+    return list(dict.fromkeys(texts))
+
+
+def _has_role(parameter: RequestValue, roles: Sequence[ValueRole]) -> bool:
+    return any(role in parameter.kind.role for role in roles)
+
+
+def find_single_text(command: type, values: Mapping[str, Any], *roles: ValueRole) -> str | None:
+    """Return the first value that is a single text and has a role. Earlier roles have priority."""
+    for role in roles:
+        for name, (parameter, _) in find_values(command).items():
+            if role in parameter.kind.role and isinstance(value := values.get(name), str):
+                return value
+    return None
+
+
 @attrs.frozen(kw_only=True)
 class Operation(Generic[C]):
     """One operation of an API."""
@@ -134,6 +180,15 @@ class Operation(Generic[C]):
     """Whether the operation changes something; keys for reading only are refused."""
     audited: bool = True
     """Whether a changing operation is recorded in the audit trail."""
+    also_recorded_as: tuple[str, ...] = ()
+    """The commands and other operations that do the same, by their names in the audit log.
+
+    `accounts update: added` stands for those records of `accounts update` that have the parameter `added`.
+    """
+    list_side_effects: Callable[[Any], Iterable[tuple[str, Any]]] = lambda command: ()
+    """Returns what a command does to further accounts, for their audit records: an action and its command for each."""
+    is_routed: bool = True
+    """Whether it runs in the cell of its account or domain. Otherwise it concerns the asked node, or asks all cells."""
     in_domain: bool = True
     """Whether keys for one domain may call the operation, which then must not reach other domains."""
     shows_summary: bool = False
@@ -156,6 +211,11 @@ class Operation(Generic[C]):
     def name(self) -> str:
         """The id of the operation in the OpenAPI document."""
         return str(getattr(self.handler, "__name__", "")).rstrip("_")
+
+    @property
+    def action(self) -> str:
+        """The name of the operation in the audit log."""
+        return self.name.replace("_", " ")
 
     @property
     def segments(self) -> tuple[str, ...]:
@@ -250,7 +310,9 @@ def parse_request(command: type, request: OperationRequest) -> Any:
     if not wrong:
         wrong += filter(None, (part.find_invalid(arguments.get) for part in find_member_rules(command)))
     if wrong:
-        raise make_value_problem(HTTPStatus.UNPROCESSABLE_ENTITY, *wrong)
+        problem = make_value_problem(HTTPStatus.UNPROCESSABLE_ENTITY, *wrong)
+        problem.valid_values = arguments
+        raise problem
     return command(**{_find_attribute(command, name): value for name, value in arguments.items()})
 
 
@@ -272,7 +334,7 @@ def object_of(fields: type) -> RequestValueKind:
         "required": [name for name, (_, default) in values.items() if default is attrs.NOTHING],
         "additionalProperties": False,
     }
-    return RequestValueKind(schema, parse_value)
+    return RequestValueKind(schema, parse_value, members=fields)
 
 
 def _is_required_member(value: RequestValue, default: Any) -> bool:

@@ -1,6 +1,6 @@
 """Answers to refused requests (RFC 9457), and the table from errors to HTTP statuses."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from http import HTTPStatus
 from typing import Any, Final
 
@@ -42,6 +42,8 @@ class RequestProblem(Exception):
         self.status = status
         self.detail = detail
         self.invalid_values = invalid_values
+        self.valid_values: Mapping[str, Any] = {}
+        """The other values of a request that could not be parsed as a whole, for its audit record."""
         self.code = code
         self.headers = headers
         self.is_outage = is_outage
@@ -103,6 +105,13 @@ _STATUS_HEADERS: Final = {
     HTTPStatus.UNAUTHORIZED: (b"www-authenticate", b'Bearer realm="sora"'),
 }
 """Header fields that answers with a status need."""
+
+
+def find_error_status(error: BaseException) -> HTTPStatus:
+    """Return the status of a call that has ended with an exception."""
+    if isinstance(error, RequestProblem):
+        return error.status
+    return make_error_problem(error).status if isinstance(error, errors.SoraError) else HTTPStatus.INTERNAL_SERVER_ERROR
 
 
 def make_error_problem(error: errors.SoraError) -> RequestProblem:

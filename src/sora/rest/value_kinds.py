@@ -6,7 +6,7 @@ Text in paths and queries is first converted to a JSON value, so that a kind has
 import re
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
-from enum import Enum
+from enum import Enum, Flag, auto
 from ipaddress import ip_network
 from typing import Any, Final
 
@@ -18,6 +18,49 @@ _NO_NUL: Final = r"^[^\u0000]*$"
 _INTEGER_TEXT: Final = re.compile(r"-?[0-9]{1,20}\Z", re.ASCII)
 
 
+class ValueRole(Flag):
+    """What a parameter means for the access to an operation, and for the cell in which it runs."""
+
+    NONE = 0
+    ACCOUNT = auto()
+    """The account that the operation is about, by any address. It decides the cell, and gets the audit record."""
+    GROUP = auto()
+    """A group. A single one decides the cell of an operation without an account."""
+    DOMAIN = auto()
+    """A domain. A single one decides the cell of an operation without an account or a group."""
+    OTHER_ACCOUNT = auto()
+    """A further account, which the caller must be allowed to open."""
+    UNLOCKED_ACCOUNT = auto()
+    """A further account that must also be free of the provider's lock."""
+    IN_DOMAIN = auto()
+    """An address that must itself be in the caller's domain, whichever account has it."""
+    MAY_BE_FREE = auto()
+    """With `ACCOUNT`: no account needs to have the address."""
+    MAY_BE_PURGED = auto()
+    """With `ACCOUNT`: the account may already be deleted for good."""
+    ASSIGNED = auto()
+    """An address that the operation gives to an account."""
+    CLAIMS_DOMAIN = auto()
+    """With this value, the provider gives an abandoned domain to its next owner."""
+
+    ADDRESS_ITSELF = ACCOUNT | IN_DOMAIN | MAY_BE_FREE
+    NEW_OR_EXISTING_ACCOUNT = ADDRESS_ITSELF | CLAIMS_DOMAIN
+    NEW_ACCOUNT = NEW_OR_EXISTING_ACCOUNT | ASSIGNED
+    NEW_ALIAS = IN_DOMAIN | ASSIGNED | CLAIMS_DOMAIN
+    CLAIMED_DOMAIN = DOMAIN | CLAIMS_DOMAIN
+
+
+class AuditRule(Enum):
+    """What the audit log has of a parameter."""
+
+    VALUE = auto()
+    """`name=value`"""
+    NAME_ONLY = auto()
+    """For secrets, mail and personal texts."""
+    VALUE_ONLY = auto()
+    """For a list that is the only value of its operation."""
+
+
 @attrs.frozen
 class RequestValueKind:
     """A kind of value, such as an integer within a range."""
@@ -27,6 +70,12 @@ class RequestValueKind:
     """Converts a JSON value; raises `ValueError` with the reason if it is invalid."""
     from_text: Callable[[str], Any] = str
     """Converts text from a path or a query to a JSON value."""
+    role: ValueRole = attrs.field(default=ValueRole.NONE, kw_only=True)
+    """The role of parameters that declare none."""
+    audit: AuditRule | None = attrs.field(default=AuditRule.VALUE, kw_only=True)
+    """The rule of parameters that declare none. None: this is free text, so that each parameter must decide."""
+    members: type | None = attrs.field(default=None, kw_only=True)
+    """For objects: the class that declares their members."""
 
 
 def _make_text_parser(low: int, high: int, check: Callable[[str], Any]) -> Callable[[Any], Any]:
@@ -42,18 +91,26 @@ def _make_text_parser(low: int, high: int, check: Callable[[str], Any]) -> Calla
     return parse_value
 
 
-def text(low: int = 0, high: int = 512, *, check: Callable[[str], Any] = str, **schema: Any) -> RequestValueKind:
+def text(
+    low: int = 0,
+    high: int = 512,
+    *,
+    check: Callable[[str], Any] = str,
+    role: ValueRole = ValueRole.NONE,
+    audit: AuditRule | None = None,
+    **schema: Any,
+) -> RequestValueKind:
     """Return the kind of texts within a length; `check` converts a text or raises `ValueError`."""
     described = {"type": "string", "minLength": low, "maxLength": high, **schema}
     if not schema.keys() & {"pattern", "format", "anyOf"}:
         described["pattern"] = _NO_NUL
-    return RequestValueKind(described, _make_text_parser(low, high, check))
+    return RequestValueKind(described, _make_text_parser(low, high, check), role=role, audit=audit)
 
 
 def without_length(kind: RequestValueKind) -> RequestValueKind:
     """Return the same kind without lengths in its schema, for texts that are normalized before they are measured."""
-    return RequestValueKind(
-        {name: member for name, member in kind.schema.items() if name not in ("minLength", "maxLength")}, kind.parse
+    return attrs.evolve(
+        kind, schema={name: member for name, member in kind.schema.items() if name not in ("minLength", "maxLength")}
     )
 
 
@@ -114,17 +171,21 @@ def list_of(kind: RequestValueKind, count_max: int) -> RequestValueKind:
             raise ValueError(f"must have {count_max} members at most")
         return tuple(map(kind.parse, value))
 
-    return RequestValueKind(
-        {"type": "array", "items": kind.schema, "maxItems": count_max},
-        parse_value,
-        lambda text: text.split(",") if text else [],
+    return attrs.evolve(
+        kind,
+        schema={"type": "array", "items": kind.schema, "maxItems": count_max},
+        parse=parse_value,
+        from_text=lambda text: text.split(",") if text else [],
     )
 
 
 def nullable(kind: RequestValueKind) -> RequestValueKind:
     """Return a kind that also accepts null."""
-    return RequestValueKind(
-        {"anyOf": [kind.schema, {"type": "null"}]}, lambda value: None if value is None else kind.parse(value)
+    return attrs.evolve(
+        kind,
+        schema={"anyOf": [kind.schema, {"type": "null"}]},
+        from_text=str,
+        parse=lambda value: None if value is None else kind.parse(value),
     )
 
 
@@ -136,7 +197,7 @@ def _parse_date_time(value: str) -> datetime:
         raise ValueError("must be a date and time such as 2030-12-31T00:00:00Z") from None
 
 
-DATE_TIME: Final = text(10, 40, check=_parse_date_time, format="date-time")
+DATE_TIME: Final = text(10, 40, check=_parse_date_time, audit=AuditRule.VALUE, format="date-time")
 _OCTET_PATTERN: Final = "(25[0-5]|2[0-4][0-9]|1[0-9]{2}|[1-9]?[0-9])"
 _NETWORK_SCHEMAS: Final = (
     {"format": "ipv4"},
@@ -144,5 +205,7 @@ _NETWORK_SCHEMAS: Final = (
     {"pattern": rf"^({_OCTET_PATTERN}\.){{3}}{_OCTET_PATTERN}/(3[0-2]|[12]?[0-9])$"},
     {"pattern": "^([0-9a-fA-F]{1,4}:){1,7}:/(12[0-8]|1[01][0-9]|[1-9]?[0-9])$"},
 )
-NETWORK: Final = text(2, 50, check=lambda value: ip_network(value, strict=False), anyOf=_NETWORK_SCHEMAS)
+NETWORK: Final = text(
+    2, 50, check=lambda value: ip_network(value, strict=False), audit=AuditRule.VALUE, anyOf=_NETWORK_SCHEMAS
+)
 """An IP address, or a network in CIDR notation."""

@@ -6,7 +6,7 @@ from sora.core.address import ADDRESS_MAX
 from sora.core.errors import AddressInvalid
 from sora.core.limits import FORWARD_TARGETS_CEILING
 from sora.mail.delivery.forwards import parse_target
-from sora.rest.value_kinds import list_of, text
+from sora.rest.value_kinds import AuditRule, list_of, text
 
 
 def _check_target(value: str) -> str:
@@ -17,5 +17,6 @@ def _check_target(value: str) -> str:
 
 
 FORWARD_TARGETS: Final = list_of(
-    text(3, ADDRESS_MAX, check=_check_target, format="idn-email", examples=["ann@example.org"]), FORWARD_TARGETS_CEILING
+    text(3, ADDRESS_MAX, check=_check_target, format="idn-email", examples=["ann@example.org"], audit=AuditRule.VALUE),
+    FORWARD_TARGETS_CEILING,
 )

@@ -9,7 +9,7 @@ from sora.core.ids import AccountId
 from sora.core.limits import MAILBOX_NAME_MAX
 from sora.mail.mailbox.mailbox_rules import SPECIAL_USES
 from sora.rest.operation import body
-from sora.rest.value_kinds import BOOLEAN, text, word_of
+from sora.rest.value_kinds import BOOLEAN, AuditRule, text, word_of
 from sora.storage.interfaces.model import Actor, MailboxRow
 
 if TYPE_CHECKING:
@@ -28,7 +28,12 @@ def parse_mailbox_name(value: str) -> str:
 
 
 MAILBOX_NAME: Final = text(
-    1, MAILBOX_NAME_MAX, check=parse_mailbox_name, pattern=MAILBOX_NAME_PATTERN, examples=["INBOX"]
+    1,
+    MAILBOX_NAME_MAX,
+    check=parse_mailbox_name,
+    pattern=MAILBOX_NAME_PATTERN,
+    examples=["INBOX"],
+    audit=AuditRule.VALUE,
 )
 SPECIAL_USE: Final = word_of({name: name for name in sorted(SPECIAL_USES)})
 """The special use of a mailbox (RFC 6154)."""

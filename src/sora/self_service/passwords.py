@@ -15,7 +15,7 @@ from sora.core.limits import PASSWORD_MAX
 from sora.core.password_marker import is_marker
 from sora.rest.operation import body
 from sora.rest.problem import InvalidValue, make_value_problem
-from sora.rest.value_kinds import DATE_TIME, NETWORK, list_of, text, word_of
+from sora.rest.value_kinds import DATE_TIME, NETWORK, AuditRule, list_of, text, word_of
 from sora.storage.interfaces.accounts import CredentialKind
 from sora.storage.interfaces.credentials import CredentialRow, CredentialStore, NewCredential
 
@@ -33,8 +33,8 @@ def check_credential_name(text: str) -> str:
 
 
 PROTOCOL = word_of({name: name for name in PROTOCOLS})
-PASSWORD = text(1, 72, format="password")
-APP_NAME = text(1, 100, check=check_credential_name, pattern="[^0-9]")
+PASSWORD = text(1, 72, format="password", audit=AuditRule.NAME_ONLY)
+APP_NAME = text(1, 100, check=check_credential_name, pattern="[^0-9]", audit=AuditRule.VALUE)
 
 
 @attrs.frozen

@@ -295,8 +295,13 @@ class MistakeTests(AdminPageTests):
         self.assertEqual((saved["state"], saved["max_accounts"], saved["max_recipients"]), ("locked", 5, None))
 
     def read_records(self, user: AdminPageUser) -> None:
+        user.manage("POST", "/accounts", {"email": "gone@purged.example"})
+        user.manage("DELETE", "/accounts/gone@purged.example?purge=true")
+        user.manage("POST", "/api-keys", {"name": "billing", "read_only": True})
         user.click("Audit log")
-        user.search_until(f"turned off forwarding for {SALES}.")
+        user.search_until("(name=billing read_only=true)")
+        user.see("deleted gone@purged.example for good.")
+        user.see(f"turned off forwarding for {SALES}.")
         trail = user.read("#audit")
         self.assertIn(f"The configured API key suspended {ANNA}.", trail)
         self.assertRegex(trail, f"Refused: this did not happen\\s+The configured API key set the password of {ANNA}")

@@ -10,7 +10,7 @@ import click
 
 from sora.admin.backup.restore_report import print_warnings
 from sora.admin.backup.restore_request import OpenBackups, RestoreRequest
-from sora.admin.command_audit import record_command
+from sora.admin.command_audit import begin_record, get_command_record
 from sora.admin.invocation import REFUSED
 from sora.admin.terminal import TerminalProgress, format_count, make_visible, print_json, print_note, print_text
 
@@ -63,7 +63,7 @@ class AccountCommand:
                 print_warnings([f"only the journal is used: {failure}"])
             storage = await open_for_administration(backups.configuration, backups.reactor)
             backups.closers.append(storage.close)
-            await record_command(storage.store)
+            await begin_record(storage.store, backups.reactor)
             host = backups.make_host()
             site = host.make_storage_site(storage)
             if self.into is not None:
@@ -72,6 +72,7 @@ class AccountCommand:
             async with open_account_restore(host, site, choice, request.at, self.emails) as (restore, problems):
                 wishes = self.make_wishes(backups.reactor, backups.progress)
                 results = await restore.run_each(self.emails, into=self.into, wishes=wishes)
+            get_command_record().has_problems = bool(problems) or any(result.problems for result in results)
             return [attrs.evolve(result, problems=[*result.problems, *problems]) for result in results]
 
         self.report_results(request.run(work, needs_place=False))

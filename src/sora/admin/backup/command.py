@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from sora.admin.command_audit import record_command
+from sora.admin.audit_rules import RECORDED_TEXT
+from sora.admin.command_audit import begin_record, record_outcome
 from sora.admin.invocation import REFUSED, Invocation, pass_invocation
 from sora.admin.parameters import make_callback
 from sora.admin.terminal import (
@@ -43,7 +44,13 @@ def choose_place(configuration: "Configuration", given: str | None, option: str)
 
 
 @click.command()
-@click.option("--to", "place", metavar=PLACE, help="Where all backups of this server are kept. Default: backup.place.")
+@click.option(
+    "--to",
+    "place",
+    metavar=PLACE,
+    help="Where all backups of this server are kept. Default: backup.place.",
+    type=RECORDED_TEXT,
+)
 @click.option(
     "--keep",
     callback=make_callback(parse_retention),
@@ -70,7 +77,10 @@ def backup(invocation: Invocation, /, *, place: str | None, keep: float | None, 
         return_large_blocks()
         closers: Closers = []
         try:
-            return await _make_backup(invocation, place, keep, reactor, closers, progress, new_place=new_place)
+            async with record_outcome() as record:
+                summary = await _make_backup(invocation, place, keep, reactor, closers, progress, new_place=new_place)
+                record.has_problems = bool(summary["missing"] or summary["missing_on_server"])
+                return summary
         finally:
             progress.clear_line()
             await close_all(closers)
@@ -120,7 +130,7 @@ async def _make_backup(
     closers.append(storage.close)
     if storage.store.journal.is_rehearsal:
         raise BackupFailed("this database is a rehearsal, whose backups would take the place of the real ones")
-    await record_command(storage.store)
+    await begin_record(storage.store, reactor)
     database = await pin_primary(storage.database, reactor)
     history = await aio.run_in_thread(reactor, reactor.getThreadPool(), read_history, database)
     had_backups = not new_place and location in {earlier_location.rstrip("/") for earlier_location in history.places}

@@ -6,7 +6,9 @@ from typing import TYPE_CHECKING, Any
 import attrs
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT
 from sora.admin.backup.restore_report import print_unrestored_parts
+from sora.admin.command_audit import CommandRecord, begin_record, record_command, record_outcome
 from sora.admin.invocation import REFUSED, Invocation, pass_invocation
 from sora.admin.parameters import address_callback, progress_option
 from sora.admin.terminal import (
@@ -41,6 +43,7 @@ if TYPE_CHECKING:
     default="Recovered",
     show_default=True,
     help="The mailbox for messages whose mailbox is unknown.",
+    type=RECORDED_TEXT,
 )
 @click.option(
     "--recovery-account", "owner", callback=address_callback, help="The account for messages without a known owner."
@@ -94,7 +97,10 @@ def import_s3(
                 host = CommandHost(
                     configuration, reactor, closers, shown.show_step, jobs=jobs, progress=progress, on_report=on_report
                 )
-                return await _import_objects(host, options, closers)
+                async with record_outcome() as record:
+                    total = await _import_objects(host, options, closers)
+                    record.has_problems = bool(total.problems or total.unclaimed)
+                    return total
             finally:
                 await close_all(closers)
 
@@ -113,7 +119,6 @@ def import_s3(
 
 
 async def _import_objects(host: "CommandHost", options: "RebuildOptions", closers: "Closers") -> "RebuildTotals":
-    from sora.admin.command_audit import record_command
     from sora.app.wiring.database import find_command_database
     from sora.app.wiring.storage import open_for_administration
     from sora.recovery.restore.from_object_store import find_point_to_load, import_objects
@@ -132,12 +137,14 @@ async def _import_objects(host: "CommandHost", options: "RebuildOptions", closer
         loaded = await DatabaseRestore(host, None, RestoreWishes()).import_journal(settings, listing, options)
         if options.owner is None:
             async with host.open_store(settings) as store:
-                await record_command(store)
+                await record_command(
+                    store, CommandRecord(has_problems=bool(loaded.problems or loaded.unclaimed)).find_status(None)
+                )
             return loaded
     storage = await open_for_administration(configuration, host.reactor)
     closers.append(storage.close)
     host.cells = storage.cells
-    await record_command(storage.store)
+    await begin_record(storage.store, host.reactor)
     total = await import_objects(host, host.make_storage_site(storage), options)
     if listing is not None and options.dry_run:
         total.not_restored = []

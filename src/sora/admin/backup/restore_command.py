@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, TypedDict, Unpack
 import attrs
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT, UnrecordedOption
 from sora.admin.backup.account_command import AccountCommand
 from sora.admin.backup.command import PLACE
 from sora.admin.backup.restore_report import describe_restore, print_losses, print_warnings, report_plan, report_restore
@@ -63,7 +64,9 @@ def _parse_moment_or_name(text: str) -> datetime:
 
 
 @click.command()
-@click.option("--from", "place", metavar=PLACE, help="Where the backups are. Default: backup.place.")
+@click.option(
+    "--from", "place", metavar=PLACE, help="Where the backups are. Default: backup.place.", type=RECORDED_TEXT
+)
 @click.option(
     "--at",
     callback=make_callback(_parse_moment_or_name),
@@ -79,7 +82,11 @@ def _parse_moment_or_name(text: str) -> datetime:
 )
 @click.option("--into", callback=address_callback, help="With one --email: the existing account that gets its mail.")
 @click.option(
-    "--mailbox", "mailboxes", multiple=True, help="With --email: only this mailbox and its subfolders (repeatable)."
+    "--mailbox",
+    "mailboxes",
+    multiple=True,
+    help="With --email: only this mailbox and its subfolders (repeatable).",
+    type=RECORDED_TEXT,
 )
 @click.option("--flags-only", is_flag=True, help="With --email: only put back flags and keywords of present messages.")
 @click.option("--dry-run", is_flag=True, help="Show what would be done, and change nothing.")
@@ -91,7 +98,9 @@ def _parse_moment_or_name(text: str) -> datetime:
 @click.option(
     "--new-host", is_flag=True, help="Also restore configuration and keys, and set up and start all services."
 )
-@click.option("--yes", "-y", is_flag=True, help="With --new-host, --mailbox or --flags-only: do not ask.")
+@click.option(
+    "--yes", "-y", is_flag=True, help="With --new-host, --mailbox or --flags-only: do not ask.", cls=UnrecordedOption
+)
 @click.option("--bodies", is_flag=True, help="Only copy back bodies that the server lacks or has damaged.")
 @click.option(
     "--files",

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, TypeVar
 import attrs
 
 from sora.admin.backup.command import choose_place
+from sora.admin.command_audit import record_outcome
 from sora.admin.invocation import Invocation
 from sora.admin.terminal import TerminalProgress
 from sora.core.errors import ConfigurationInvalid, ObjectStoreUnavailable
@@ -140,7 +141,8 @@ class RestoreRequest:
                 backups = OpenBackups(self._load_configuration(), self.place, self.at, reactor, closers, progress)
                 if needs_place:
                     await backups.open_place()
-                return await work(backups)
+                async with record_outcome():
+                    return await work(backups)
             finally:
                 progress.clear_line()
                 await close_all(closers)

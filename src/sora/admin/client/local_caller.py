@@ -7,9 +7,10 @@ from typing import TYPE_CHECKING, Any, NoReturn, cast
 import attrs
 
 from sora.admin.client.operation_caller import Handler, OperationCaller, T, find_operation, make_declined, make_request
+from sora.admin.command_audit import describe_origin
 from sora.admin.terminal import print_note
 from sora.administration.caller import ApiServices, BlockingRun, OperationStorage
-from sora.administration.cell_routing import route_caller
+from sora.administration.runner import prepare_call, run_call
 from sora.app.control.client import ControlRequestRefused, send_control_request
 from sora.app.hostname import find_hostname
 from sora.app.wiring.operations import add_cells, make_api_services, make_local_administrator
@@ -32,21 +33,21 @@ class LocalOperationCaller:
 
     def __init__(self, services: ApiServices) -> None:
         self._caller = make_local_administrator(services)
+        self._origin = describe_origin()
         self._printed_notices: set[str] = set()
 
     async def __call__(self, handler: Handler[T], /, **values: Any) -> T:
         """Run the operation that a handler implements."""
         operation = find_operation(handler)
+        parse_command = partial(parse_request, operation.command, make_request(operation, values))
         try:
-            command = parse_request(operation.command, make_request(operation, values))
-            caller = await route_caller(self._caller, operation, command)
-            result = await handler(caller, command)
+            result = await run_call(prepare_call(self._caller, operation, parse_command, self._origin))
         except RequestProblem as found:
             raise make_declined(found.status, found.detail) from None
-        for notice in sorted(caller.notices - self._printed_notices):
+        for notice in sorted(set(result.notices) - self._printed_notices):
             self._printed_notices.add(notice)
             print_note(f"warning: {notice}")
-        return result
+        return cast("T", result.value)
 
 
 class _WallClock:

@@ -31,9 +31,17 @@ from sora.rest.routes import BASE
 
 T = TypeVar("T")
 Handler = Callable[[AdministrationCaller, Any], Awaitable[T]]
-NULL: Final = object()
 _TEMPORARY_STATUSES: Final = frozenset((429, 502, 503, 504))
 """HTTP status codes after which the same request may succeed later. Other server errors would occur again."""
+
+
+class NullValue(Enum):
+    """A JSON null, with its word on the command line."""
+
+    NULL = "none"
+
+
+NULL: Final = NullValue.NULL
 
 
 class OperationDeclined(SoraError):

@@ -3,6 +3,7 @@
 This is how most commands work: opening the database in this process would take five times as much processor time.
 """
 
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -16,11 +17,19 @@ from sora.admin.client.operation_caller import (
     make_request,
     make_result,
 )
-from sora.admin.command_audit import describe_command
+from sora.admin.command_audit import describe_command, describe_origin, get_command_record
 from sora.admin.terminal import print_note
 from sora.app.control.client import ControlRequestRefused, ServerNotRunning, send_control_request
 from sora.config.location import locate_server
-from sora.core.process_requests import BEGIN_COMMAND, RUN_OPERATION, CommandStart, OperationCall
+from sora.core.process_requests import (
+    BEGIN_COMMAND,
+    END_COMMAND,
+    RUN_OPERATION,
+    CallingCommand,
+    CommandEnd,
+    CommandStart,
+    OperationCall,
+)
 from sora.rest.operation import Operation, OperationRequest
 
 
@@ -30,14 +39,15 @@ class ServerOperationCaller:
     def __init__(self, state: Path) -> None:
         """`state` is the server's state directory."""
         self._state = state
+        self._origin = describe_origin()
         self._printed_notices: set[str] = set()
 
     async def __call__(self, handler: Handler[T], /, **values: Any) -> T:
         """Call the operation that a handler implements."""
         operation = find_operation(handler)
-        request = make_request(operation, values)
+        call = _make_call(operation, make_request(operation, values), self._origin)
         try:
-            [answer] = send_control_request(self._state, RUN_OPERATION, _make_call(operation, request), timeout=None)
+            [answer] = send_control_request(self._state, RUN_OPERATION, call, timeout=None)
         except ControlRequestRefused as error:
             raise OperationPostponed(f"the server did not complete this: {error}") from None
         status, value = answer["status"], answer["value"]
@@ -52,13 +62,14 @@ class ServerOperationCaller:
         """Do nothing: each call has a connection of its own."""
 
 
-def _make_call(operation: Operation[Any], request: OperationRequest) -> OperationCall:
+def _make_call(operation: Operation[Any], request: OperationRequest, origin: CallingCommand | None) -> OperationCall:
     return {
         "operation": operation.name,
         "path": request.path,
         "query": request.query,
         "body": request.body.decode("latin-1"),
         "members": request.members,
+        "origin": origin,
     }
 
 
@@ -74,7 +85,16 @@ def connect_to_server(config: Path | None, state: Path | None, *, is_recorded: b
     event = describe_command() if is_recorded else None
     command: CommandStart = {"version": __version__, "configuration": location.digest, "event": event}
     try:
-        send_control_request(location.state, BEGIN_COMMAND, command)
+        [event_id] = send_control_request(location.state, BEGIN_COMMAND, command)
     except (ServerNotRunning, ControlRequestRefused):
         return None
+    if event_id is not None:
+        get_command_record().write_outcome = partial(_end_command, location.state, event_id)
     return ServerOperationCaller(location.state)
+
+
+async def _end_command(state: Path, event_id: int, status: int) -> None:
+    try:
+        send_control_request(state, END_COMMAND, CommandEnd(event_id=event_id, status=status))
+    except ControlRequestRefused as error:
+        raise OperationPostponed(str(error)) from None

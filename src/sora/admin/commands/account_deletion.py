@@ -8,6 +8,7 @@ from contextlib import suppress
 
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT
 from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.commands.accounts import iterate_accounts, print_account, refuse_shared_account, warn_of_kept_domain
 from sora.admin.invocation import Invocation, exit_refused, pass_invocation
@@ -202,7 +203,7 @@ def _change_hold(invocation: Invocation, email: str, reason: str | None, *, as_j
 
 @click.command()
 @email_option
-@click.option("--reason", required=True, help="The reason, which is shown with the account.")
+@click.option("--reason", required=True, help="The reason, which is shown with the account.", type=RECORDED_TEXT)
 @json_option
 @pass_invocation
 def hold(invocation: Invocation, *, email: str, reason: str, as_json: bool) -> None:

@@ -4,6 +4,7 @@ from typing import Any, Final
 
 import click
 
+from sora.admin.audit_rules import PRIVATE_TEXT
 from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.commands.accounts import print_account
 from sora.admin.commands.forwards import describe_unread_addresses
@@ -44,8 +45,8 @@ def _describe_unread_mail(profile: AccountProfile) -> list[str]:
 @click.command()
 @email_option
 @click.option("--successor", callback=address_callback, metavar="ADDRESS", help="Forward new mail there, with a copy.")
-@click.option("--reply", metavar="TEXT", help="Answer new mail with this text.")
-@click.option("--reply-subject", metavar="TEXT", help="The subject of that answer.")
+@click.option("--reply", metavar="TEXT", help="Answer new mail with this text.", type=PRIVATE_TEXT)
+@click.option("--reply-subject", metavar="TEXT", help="The subject of that answer.", type=PRIVATE_TEXT)
 @click.option("--refuse", is_flag=True, help="Refuse new mail. The account and its mail stay.")
 @click.option("--pass-lists", is_flag=True, help="Give the successor the leaver's places in lists.")
 @click.option("--open-folders", is_flag=True, help="Let the successor read all folders.")

@@ -7,6 +7,7 @@ from typing import Any, Final
 import attrs
 import click
 
+from sora.admin.audit_rules import PRIVATE_TEXT, RECORDED_TEXT, reads_only
 from sora.admin.client.operation_caller import OperationCaller, OperationDeclined
 from sora.admin.command_group import LazyCommandGroup
 from sora.admin.invocation import Invocation, exit_refused, pass_invocation
@@ -131,6 +132,7 @@ def accounts() -> None:
     "--credentials",
     help="Instead: several addresses, each with its password, as JSON (- is standard input): "
     '[{"email": …, "password": …, "is_primary": true}, …].',
+    type=PRIVATE_TEXT,
 )
 @add_password_options
 @no_password_option
@@ -222,6 +224,7 @@ async def iterate_accounts(
             return
 
 
+@reads_only()
 @accounts.command(name="list")
 @click.option("--domain", callback=domain_callback, help="Only accounts of this domain.")
 @click.option("--status", type=click.Choice([account.value for account in AccountStatus]), help="Only these.")
@@ -263,6 +266,7 @@ def list_(
     invocation.run_with_api(work)
 
 
+@reads_only()
 @accounts.command()
 @email_option
 @json_option
@@ -344,6 +348,7 @@ def show(invocation: Invocation, *, email: str, as_json: bool) -> None:
     "--backend",
     metavar="HOST[:PORT]",
     help="Assign the account to this backend of the proxies, '' to none. Ends its connections.",
+    type=RECORDED_TEXT,
 )
 @json_option
 @pass_invocation

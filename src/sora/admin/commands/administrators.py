@@ -2,6 +2,7 @@
 
 import click
 
+from sora.admin.audit_rules import reads_only
 from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import check_domain_known, domain_callback, email_option
@@ -36,6 +37,7 @@ def set_(invocation: Invocation, /, *, email: str, domains: tuple[str, ...], eve
     print_text(invocation.run_with_api(work))
 
 
+@reads_only()
 @administrators.command(name="list")
 @json_option
 @pass_invocation

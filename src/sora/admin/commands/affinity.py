@@ -4,6 +4,7 @@ from typing import Final
 
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT, reads_only
 from sora.admin.invocation import Invocation, exit_refused, pass_invocation
 from sora.admin.parameters import address_callback
 from sora.admin.terminal import json_option, print_json, print_text
@@ -22,6 +23,7 @@ def affinity() -> None:
     """
 
 
+@reads_only()
 @affinity.command("list")
 @json_option
 @pass_invocation
@@ -54,7 +56,9 @@ def get(invocation: Invocation, user: str, as_json: bool) -> None:
 
 @affinity.command("set")
 @_user_option
-@click.option("--backend", metavar="HOST[:PORT]", required=True, help="Without PORT, for all protocols.")
+@click.option(
+    "--backend", metavar="HOST[:PORT]", required=True, help="Without PORT, for all protocols.", type=RECORDED_TEXT
+)
 @pass_invocation
 def set_affinity_(invocation: Invocation, user: str, backend: str) -> None:
     """Assign a backend to a user, from the next connection on."""

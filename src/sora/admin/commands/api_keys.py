@@ -4,6 +4,7 @@ from datetime import datetime
 
 import click
 
+from sora.admin.audit_rules import reads_only
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import domain_callback, make_callback
 from sora.admin.password_bounds import expires_option
@@ -44,6 +45,7 @@ def create(
         print_text(new_key.key)
 
 
+@reads_only()
 @api_keys.command(name="list")
 @json_option
 @pass_invocation

@@ -1,11 +1,13 @@
 """`sora-admin audit`: shows the audit log."""
 
 from collections.abc import Callable
+from http import HTTPStatus
 from typing import Any, Final
 
 import attrs
 import click
 
+from sora.admin.audit_rules import reads_only
 from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.csv_output import CsvTable
 from sora.admin.invocation import Invocation, pass_invocation
@@ -13,11 +15,12 @@ from sora.admin.parameters import address_callback, domain_callback, moment_call
 from sora.admin.terminal import json_option, make_visible, print_json, print_note, print_text
 from sora.administration.operations.audit import get_audit
 from sora.core.units import format_duration
-from sora.storage.interfaces.audit_trail import PastAuditEvent
+from sora.storage.interfaces.audit_trail import PARTLY_DONE, UNFINISHED, PastAuditEvent
 
 PAGE_SIZE: Final = 1_000
 
 
+@reads_only()
 @click.command()
 @click.option(
     "--account", "email", callback=address_callback, help="Only events of this account, by any of its addresses."
@@ -69,6 +72,13 @@ def _make_csv_printer() -> Callable[[PastAuditEvent], None]:
     return lambda event: table.add_row(attrs.asdict(event).values())
 
 
+def _describe_outcome(status: int | None) -> str:
+    """Return the words for anything except a success."""
+    if status is not None and status >= HTTPStatus.BAD_REQUEST:
+        return "refused" if status < HTTPStatus.INTERNAL_SERVER_ERROR else "failed"
+    return {UNFINISHED: "unfinished", PARTLY_DONE: "incomplete"}.get(status or 0, "")
+
+
 def _print_event(event: PastAuditEvent) -> None:
     through = " ".join(word for word in (event.protocol, event.peer, event.session) if word)
     parts = [
@@ -76,6 +86,7 @@ def _print_event(event: PastAuditEvent) -> None:
         event.mailbox,
         f"{event.messages} messages, UID {event.uids}" if event.uids else "",
         event.detail,
+        _describe_outcome(event.status),
     ]
     status = f" ({event.status})" if event.status is not None else ""
     details = "; ".join(make_visible(part) for part in parts if part)

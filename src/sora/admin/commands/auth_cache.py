@@ -2,6 +2,7 @@
 
 import click
 
+from sora.admin.audit_rules import reads_only
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.terminal import TerminalTable, json_option, print_json
 from sora.administration.operations.throttle import get_sign_in_cache
@@ -12,6 +13,7 @@ def auth_cache() -> None:
     """Show how many sign-ins the running server remembers."""
 
 
+@reads_only()
 @auth_cache.command()
 @json_option
 @pass_invocation

@@ -5,12 +5,13 @@ from typing import Final
 import attrs
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT, reads_only
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.terminal import json_option, print_json, print_text
 from sora.administration.operations.proxies import drain_backend, list_backends, maintain_backend, undrain_backend
 
 _ROW_FORMAT: Final = "{proxy:20} {backend:30} {state:8} {connections:>11}  {trouble}"
-_backend_argument = click.argument("backend", metavar="HOST[:PORT]")
+_backend_argument = click.argument("backend", metavar="HOST[:PORT]", type=RECORDED_TEXT)
 
 
 @click.group()
@@ -22,6 +23,7 @@ def backends() -> None:
     """
 
 
+@reads_only()
 @backends.command("list")
 @json_option
 @pass_invocation

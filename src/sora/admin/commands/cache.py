@@ -2,6 +2,7 @@
 
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT, reads_only
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.terminal import TerminalTable, confirm, json_option, print_json, print_rows, print_text, yes_option
 from sora.administration.operations.cache import CacheMetric, get_cache_metrics, get_cache_stats, purge_cache
@@ -17,6 +18,7 @@ def _format_share(part: float, whole: float) -> str:
     return f"{100 * part / whole:.1f} %" if whole else "-"
 
 
+@reads_only()
 @cache.command()
 @json_option
 @pass_invocation
@@ -42,7 +44,7 @@ def stats(invocation: Invocation, *, as_json: bool) -> None:
 
 
 @cache.command()
-@click.option("--instance", help="Only those of this process.")
+@click.option("--instance", help="Only those of this process.", type=RECORDED_TEXT)
 @json_option
 @pass_invocation
 def metrics(invocation: Invocation, *, instance: str | None, as_json: bool) -> None:

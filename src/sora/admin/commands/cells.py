@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import attrs
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT, reads_only
+from sora.admin.command_audit import get_command_record, record_command
 from sora.admin.invocation import REFUSED, TEMPORARY, Invocation, pass_invocation
 from sora.admin.terminal import format_octets, json_option, print_json, print_note, print_rows, print_text
 from sora.core.address import normalize_domain_name, parse_recipient
@@ -39,17 +41,27 @@ class CellReport:
 def _run(invocation: Invocation, work: "Callable[[CellMaintenance, Reactor], Awaitable[T]]", audit_in: str = "") -> T:
     """Run `work` with the open directory, and then record the command in the audit log of the cell `audit_in`."""
 
+    async def record(storages: "CellMaintenance", failure: SoraError | None) -> None:
+        try:
+            if audit_in:
+                await record_command(
+                    (await storages.open_cell(audit_in)).store, get_command_record().find_status(failure)
+                )
+        except SoraError as error:
+            if failure is None:
+                print_note(f"the change is not in the audit log of {audit_in}: {error}")
+
     async def main(reactor: "Reactor") -> T:
-        from sora.admin.command_audit import record_command
         from sora.app.wiring.cells import open_cells
 
         async with open_cells(invocation.load_configuration(), reactor) as storages:
-            result = await work(storages, reactor)
-            if audit_in:
-                try:
-                    await record_command((await storages.open_cell(audit_in)).store)
-                except SoraError as error:
-                    print_note(f"the change is not in the audit log of {audit_in}: {error}")
+            try:
+                result = await work(storages, reactor)
+            except SoraError as error:
+                if not error.temporary:
+                    await record(storages, error)
+                raise
+            await record(storages, None)
             return result
 
     return invocation.run_coroutine(main)
@@ -61,7 +73,7 @@ def cells() -> None:
 
 
 @cells.command()
-@click.argument("name")
+@click.argument("name", type=RECORDED_TEXT)
 @pass_invocation
 def init(invocation: Invocation, name: str) -> None:
     """Create the cell directory, with the pool NAME as cell 0. Its nodes keep running.
@@ -73,7 +85,7 @@ def init(invocation: Invocation, name: str) -> None:
 
 
 @cells.command()
-@click.argument("name")
+@click.argument("name", type=RECORDED_TEXT)
 @pass_invocation
 def add(invocation: Invocation, name: str) -> None:
     """Make the empty database of the pool NAME a cell. Start its nodes afterwards."""
@@ -88,7 +100,7 @@ def add(invocation: Invocation, name: str) -> None:
 
 
 @cells.command("open")
-@click.argument("name")
+@click.argument("name", type=RECORDED_TEXT)
 @pass_invocation
 def open_cell(invocation: Invocation, name: str) -> None:
     """Let a cell take new domains. Each goes to the open cell with the fewest addresses."""
@@ -97,7 +109,7 @@ def open_cell(invocation: Invocation, name: str) -> None:
 
 
 @cells.command("close")
-@click.argument("name")
+@click.argument("name", type=RECORDED_TEXT)
 @pass_invocation
 def close_cell(invocation: Invocation, name: str) -> None:
     """Give a cell no new domains. Its present domains still get new accounts."""
@@ -106,8 +118,8 @@ def close_cell(invocation: Invocation, name: str) -> None:
 
 
 @cells.command()
-@click.argument("domain")
-@click.argument("name")
+@click.argument("domain", type=RECORDED_TEXT)
+@click.argument("name", type=RECORDED_TEXT)
 @pass_invocation
 def place(invocation: Invocation, domain: str, name: str) -> None:
     """Create the new accounts of DOMAIN in the cell NAME. Its present accounts stay where they are."""
@@ -117,6 +129,7 @@ def place(invocation: Invocation, domain: str, name: str) -> None:
     print_text(f"new accounts of {domain} are created in {name}")
 
 
+@reads_only()
 @cells.command()
 @click.argument("name", metavar="ADDRESS|DOMAIN")
 @json_option
@@ -183,6 +196,7 @@ def sync(invocation: Invocation) -> None:
         sys.exit(REFUSED)
 
 
+@reads_only()
 @cells.command("list")
 @click.option("--seconds", type=click.FloatRange(0.01, 3_600), default=2.0, help="How long to measure the load.")
 @json_option

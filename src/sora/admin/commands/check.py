@@ -9,7 +9,9 @@ from typing import Final
 import attrs
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT, reads_only
 from sora.admin.client.operation_caller import OperationCaller
+from sora.admin.command_audit import get_command_record
 from sora.admin.invocation import REFUSED, TEMPORARY, Invocation, exit_refused, pass_invocation
 from sora.admin.parameters import address_callback
 from sora.admin.terminal import TerminalProgress, TerminalTable, json_option, print_json, print_note, print_text
@@ -51,6 +53,7 @@ class _CheckReport:
         self.complete = self.findings < FINDINGS_MAX
 
 
+@reads_only(unless="repair")
 @click.command()
 @click.option("--contents", is_flag=True, help="Read every object and compare its hash; this transfers all mail.")
 @click.option("--repair", is_flag=True, help="Repair what can be repaired.")
@@ -61,7 +64,14 @@ class _CheckReport:
     " later mail which was not brought in.",
 )
 @click.option("--account", callback=address_callback, help="Look only for the bodies of one account's messages.")
-@click.option("--after", "start", default="", metavar="POSITION", help="Continue a check that an outage has ended.")
+@click.option(
+    "--after",
+    "start",
+    default="",
+    metavar="POSITION",
+    help="Continue a check that an outage has ended.",
+    type=RECORDED_TEXT,
+)
 @click.option("--all", "everything", is_flag=True, help="Show all findings.")
 @json_option
 @pass_invocation
@@ -111,6 +121,7 @@ def check(
                 report.add_part(part, printer)
                 progress.show(report.bodies)
                 after = part.next_after
+        get_command_record().has_problems = report.findings > report.repaired or not report.complete
         return report
 
     try:
@@ -172,6 +183,7 @@ def verify() -> None:
     """Other names for the check of one account's bodies."""
 
 
+@reads_only()
 @verify.command()
 @click.option("--email", callback=address_callback, required=True, help="The account.")
 @click.option("--deep", is_flag=True, help="Read every object and compare its hash.")
@@ -182,6 +194,7 @@ def s3(context: click.Context, *, email: str, deep: bool, as_json: bool) -> None
     context.invoke(check, account=email, contents=deep, as_json=as_json)
 
 
+@reads_only()
 @verify.command()
 @click.option("--email", callback=address_callback, required=True, help="An account that has it.")
 @click.option("--hash", "digest", required=True, help="BLAKE3 in hexadecimal digits, as names of objects have it.")

@@ -5,6 +5,7 @@ from typing import Final
 import attrs
 import click
 
+from sora.admin.audit_rules import reads_only
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.terminal import json_option, print_json, print_text
 from sora.administration.operations.cluster import get_cluster_status, leave_cluster, list_cluster_members
@@ -17,6 +18,7 @@ def cluster() -> None:
     """Show the nodes of the cluster, and leave it."""
 
 
+@reads_only()
 @cluster.command()
 @json_option
 @pass_invocation

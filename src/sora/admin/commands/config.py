@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 import attrs
 import click
 
+from sora.admin.audit_rules import reads_only
 from sora.admin.command_group import add_other_name
 from sora.admin.invocation import MISUSED, Invocation, exit_refused, pass_invocation
 from sora.admin.terminal import json_option, print_json, print_text
@@ -26,6 +27,7 @@ def config() -> None:
     """Check and show the configuration."""
 
 
+@reads_only()
 @config.command()
 @click.option(
     "--connect", is_flag=True, help="Also reach the database, and try each right that the object store must grant."
@@ -149,6 +151,7 @@ def _to_json_value(value: Any) -> Any:
     return value if value is None or isinstance(value, bool | int | float | str) else str(value)
 
 
+@reads_only()
 @config.command()
 @click.option("--format", "form", type=click.Choice(["toml", "json"]), default="toml", help="The same as --json.")
 @json_option

@@ -4,6 +4,7 @@ from typing import Any
 
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT, UnrecordedOption, reads_only
 from sora.admin.commands.throttle import list_throttled_
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import address_callback, make_callback, parse_network
@@ -23,6 +24,7 @@ protocol_option = click.option(
 )
 
 
+@reads_only()
 @click.group(invoke_without_command=True)
 @click.pass_context
 def connections(context: click.Context) -> None:
@@ -31,6 +33,7 @@ def connections(context: click.Context) -> None:
         context.invoke(list_)
 
 
+@reads_only()
 @connections.command(name="list")
 @click.option("--user", callback=address_callback, help="Only those of this account.")
 @protocol_option
@@ -75,8 +78,8 @@ def _format_row(connection: Connection) -> tuple[object, ...]:
 @click.option("--user", callback=address_callback, help="An account, by any address; alone, on all nodes.")
 @protocol_option
 @click.option("--address", "peer", callback=network_callback, help="Those from this IP address or network.")
-@click.option("--session", help="The session name in the list and in the log.")
-@click.option("--yes", "--confirm", "-y", is_flag=True, hidden=True)
+@click.option("--session", help="The session name in the list and in the log.", type=RECORDED_TEXT)
+@click.option("--yes", "--confirm", "-y", is_flag=True, hidden=True, cls=UnrecordedOption)
 @pass_invocation
 def kick(invocation: Invocation, /, *, user: str | None, peer: str | None, yes: bool, **further: Any) -> None:
     """End the connections that match all given options. Clients may connect again."""
@@ -98,6 +101,7 @@ def stats() -> None:
     """Count connections, and list blocked names and networks."""
 
 
+@reads_only()
 @stats.command()
 @click.option("--user", callback=address_callback, help="List the connections of this account instead.")
 @click.option("--detail", is_flag=True, help="List all connections instead.")

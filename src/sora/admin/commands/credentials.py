@@ -7,6 +7,7 @@ from typing import Any
 import attrs
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT, reads_only
 from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.invocation import Invocation, exit_refused, pass_invocation
 from sora.admin.parameters import (
@@ -44,6 +45,7 @@ def credentials() -> None:
     """
 
 
+@reads_only()
 @credentials.command(name="list")
 @add_account_argument()
 @json_option
@@ -129,6 +131,7 @@ def add(
         print_text(f"added {called}" if credential.password is None else credential.password)
 
 
+@reads_only()
 @credentials.command()
 @click.option("--email", callback=address_callback, required=True, help="The address.")
 @json_option
@@ -156,7 +159,7 @@ def delete(invocation: Invocation, *, email: str, yes: bool) -> None:
 
 @credentials.command()
 @click.argument("account", callback=address_callback)
-@click.argument("which")
+@click.argument("which", type=RECORDED_TEXT)
 @pass_invocation
 def revoke(invocation: Invocation, *, account: str, which: str) -> None:
     """Revoke a password of ACCOUNT. WHICH is its name or its number in the list.

@@ -6,7 +6,9 @@ from typing import Any
 import attrs
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT
 from sora.admin.client.operation_caller import OperationCaller
+from sora.admin.command_audit import get_command_record
 from sora.admin.invocation import REFUSED, TEMPORARY, Invocation, pass_invocation
 from sora.admin.terminal import json_option, print_json, print_text
 from sora.administration.operations.delivery import Recipient, deliver_mail
@@ -25,8 +27,10 @@ class DeliveryResult:
 
 
 @click.command()
-@click.option("--to", "recipients", multiple=True, required=True, help="A recipient (repeatable).")
-@click.option("--from", "sender", default="", help="The envelope sender; left out: none, as for a report.")
+@click.option("--to", "recipients", multiple=True, required=True, help="A recipient (repeatable).", type=RECORDED_TEXT)
+@click.option(
+    "--from", "sender", default="", help="The envelope sender; left out: none, as for a report.", type=RECORDED_TEXT
+)
 @click.argument("message", type=click.File("rb"), default="-")
 @json_option
 @pass_invocation
@@ -37,6 +41,7 @@ def deliver(invocation: Invocation, *, recipients: tuple[str, ...], sender: str,
     async def work(api: OperationCaller) -> tuple[Recipient, ...]:
         reply: Any = await api(deliver_mail, message=raw, recipients=recipients, **{"from": sender})
         results: tuple[Recipient, ...] = reply.value.recipients
+        get_command_record().has_problems = not all(result.accepted for result in results)
         return results
 
     results = [_make_result(result) for result in invocation.run_with_api(work, is_heavy=True)]

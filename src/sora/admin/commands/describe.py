@@ -5,7 +5,9 @@ import sys
 import attrs
 import click
 
+from sora.admin.audit_rules import ACCOUNT_TEXT
 from sora.admin.client.operation_caller import OperationCaller
+from sora.admin.command_audit import get_command_record
 from sora.admin.invocation import REFUSED, Invocation, pass_invocation
 from sora.admin.parameters import parse_listed_address
 from sora.admin.terminal import TerminalProgress, json_option, print_json, print_text
@@ -24,7 +26,7 @@ class _DescribeReport:
 
 @click.command()
 @click.option("--all", "everything", is_flag=True, help="All stored mail.")
-@click.option("--account", "address", help="The mail of one account, by any of its addresses.")
+@click.option("--account", "address", help="The mail of one account, by any of its addresses.", type=ACCOUNT_TEXT)
 @json_option
 @pass_invocation
 def describe(invocation: Invocation, *, everything: bool, address: str | None, as_json: bool) -> None:
@@ -41,7 +43,9 @@ def describe(invocation: Invocation, *, everything: bool, address: str | None, a
 
     async def work(api: OperationCaller) -> _DescribeReport:
         with TerminalProgress("bodies") as progress:
-            return await _describe_all(api, account, progress)
+            report = await _describe_all(api, account, progress)
+        get_command_record().has_problems = bool(report.unread)
+        return report
 
     report = invocation.run_with_api(work, is_heavy=True)
     if as_json:

@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT
+from sora.admin.command_audit import get_command_record
 from sora.admin.invocation import REFUSED, Invocation, exit_with_error, pass_invocation
 from sora.admin.parameters import add_account_argument
 from sora.admin.password_input import PasswordInput
@@ -123,7 +125,12 @@ def sync(invocation: Invocation, *, dry_run: bool, force: bool, as_json: bool) -
     """Compare all accounts with the directory now, as the server does at intervals."""
     from sora.directory.sync import DirectorySync
 
-    report = _run(invocation, lambda users: DirectorySync(users).run(force=force, is_dry=dry_run))
+    async def sync_accounts(users: "UserDirectory") -> Any:
+        report = await DirectorySync(users).run(force=force, is_dry=dry_run)
+        get_command_record().has_problems = bool(report.held or report.problems)
+        return report
+
+    report = _run(invocation, sync_accounts)
     if as_json:
         print_json(report)
     else:
@@ -144,7 +151,12 @@ def sync(invocation: Invocation, *, dry_run: bool, force: bool, as_json: bool) -
 
 @directory.command()
 @add_account_argument()
-@click.option("--person", metavar="ADDRESS", help="The person's address in the directory. Default: the account's.")
+@click.option(
+    "--person",
+    metavar="ADDRESS",
+    help="The person's address in the directory. Default: the account's.",
+    type=RECORDED_TEXT,
+)
 @pass_invocation
 def link(invocation: Invocation, *, account: str, person: str | None) -> None:
     """Give an account, with its mail, to a person of the directory, whose password then opens it."""
@@ -186,8 +198,8 @@ def unlink(invocation: Invocation, *, account: str) -> None:
 
 
 @directory.command(name="link-group")
-@click.option("--group", required=True, help="The group: $sales@example.org.")
-@click.option("--name", help="The group's name in the directory. Default: its name in sora.")
+@click.option("--group", required=True, help="The group: $sales@example.org.", type=RECORDED_TEXT)
+@click.option("--name", help="The group's name in the directory. Default: its name in sora.", type=RECORDED_TEXT)
 @pass_invocation
 def link_group(invocation: Invocation, *, group: str, name: str | None) -> None:
     """Give a group, with its rights and its place in lists, to a group of the directory."""
@@ -198,7 +210,7 @@ def link_group(invocation: Invocation, *, group: str, name: str | None) -> None:
 
 
 @directory.command(name="unlink-group")
-@click.option("--group", required=True, help="The group: $sales@example.org.")
+@click.option("--group", required=True, help="The group: $sales@example.org.", type=RECORDED_TEXT)
 @pass_invocation
 def unlink_group(invocation: Invocation, *, group: str) -> None:
     """Make a group a local one, which keeps its members and which the directory does not change."""

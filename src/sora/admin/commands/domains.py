@@ -4,6 +4,7 @@ from itertools import chain
 
 import click
 
+from sora.admin.audit_rules import reads_only
 from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.commands.accounts import warn_of_kept_domain, warn_of_refused_domains
 from sora.admin.invocation import Invocation, exit_refused, exit_with_error, pass_invocation
@@ -29,6 +30,7 @@ def domains() -> None:
     """Link the domains of one organisation, make one an alias of another, rename or remove one."""
 
 
+@reads_only()
 @domains.command(name="list")
 @json_option
 @pass_invocation

@@ -7,6 +7,7 @@ from typing import Final
 import click
 
 from sora.admin.client.operation_caller import OperationCaller
+from sora.admin.command_audit import get_command_record
 from sora.admin.invocation import REFUSED, Invocation, pass_invocation
 from sora.admin.terminal import TerminalProgress, json_option, print_json, print_text
 from sora.administration.operations.attachments import AttachmentBacklog, count_waiting_attachments, queue_attachments
@@ -36,7 +37,9 @@ def extract(invocation: Invocation, *, everything: bool, patience: int, as_json:
         after = 0 if everything else None
         while after is not None:
             after = (await api(queue_attachments, after=after)).next_after
-        return await _wait_for_server(api, patience)
+        backlog = await _wait_for_server(api, patience)
+        get_command_record().has_problems = bool(backlog.waiting)
+        return backlog
 
     backlog = invocation.run_with_api(work)
     if as_json:

@@ -5,6 +5,7 @@ from contextlib import suppress
 
 import click
 
+from sora.admin.audit_rules import reads_only
 from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.commands.accounts import warn_of_refused_domains
 from sora.admin.invocation import Invocation, pass_invocation
@@ -227,6 +228,7 @@ def set_targets(
     _warn_of_missing_targets(forward, targets)
 
 
+@reads_only()
 @forwards.command(name="show")
 @address_argument
 @json_option
@@ -258,6 +260,7 @@ def end_forward(invocation: Invocation, *, email: str) -> None:
         print_note(f"{email} has a password, so it stays as an account and takes mail; `accounts delete` ends that")
 
 
+@reads_only()
 @forwards.command(name="list")
 @click.option("--domain", callback=domain_callback, help="Only those of this domain.")
 @json_option

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from sora.admin.audit_rules import reads_only
 from sora.admin.invocation import Invocation, exit_refused, exit_with_error, pass_invocation
 from sora.admin.terminal import COLUMN_GAP, TerminalTable, json_option, print_json, print_text
 from sora.app.control.client import ControlRequestRefused, ServerNotRunning, describe_dead_plugins, send_control_request
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from sora.administration.operations.health import Health
 
 
+@reads_only()
 @click.command()
 @click.option("--detailed", is_flag=True, help="Also check the database, the object store and the queues.")
 @json_option

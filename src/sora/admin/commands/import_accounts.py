@@ -4,6 +4,7 @@ from typing import BinaryIO
 
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT
 from sora.admin.client.operation_caller import OperationCaller, OperationDeclined, check_values
 from sora.admin.invocation import Invocation, exit_refused, pass_invocation
 from sora.admin.migration.account_import import (
@@ -137,7 +138,7 @@ class _AccountCreator:
 @click.command(name="import")
 @click.argument("file", type=click.File("rb"))
 @click.option("--domain", callback=domain_callback, help="The domain of accounts that the file names without one.")
-@click.option("--encoding", help="The encoding, if not UTF-8 or UTF-16: cp1252, latin-1.")
+@click.option("--encoding", help="The encoding, if not UTF-8 or UTF-16: cp1252, latin-1.", type=RECORDED_TEXT)
 @click.option("--make-up-passwords", "make_up", is_flag=True, help="Generate missing passwords, and print them.")
 @click.option("--replace-passwords", "replace", is_flag=True, help="Replace the passwords of existing accounts, too.")
 @dry_run_option

@@ -6,6 +6,7 @@ from typing import Any, BinaryIO
 
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.migration.account_import import (
     CREATED,
@@ -80,7 +81,13 @@ async def _import_user(storage: CommandStorage, replace: bool, user: PasswdUser)
 @click.command(name="import-passwd")
 @click.argument("file", type=click.File("rb"))
 @click.option("--domain", callback=domain_callback, help="The domain of users that the file names without one.")
-@click.option("--scheme", default="CRYPT", show_default=True, help="The hash scheme of passwords that name none.")
+@click.option(
+    "--scheme",
+    default="CRYPT",
+    show_default=True,
+    help="The hash scheme of passwords that name none.",
+    type=RECORDED_TEXT,
+)
 @click.option("--replace-passwords", "replace", is_flag=True, help="Replace the passwords of existing accounts, too.")
 @dry_run_option
 @json_option

@@ -6,6 +6,7 @@ from typing import Final
 
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT, reads_only
 from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.command_group import LazyCommandGroup
 from sora.admin.invocation import REFUSED, Invocation, exit_refused, pass_invocation
@@ -35,7 +36,7 @@ from sora.protocols.imap.mailbox_name import decode
 
 ENCODED_NAME: Final = re.compile(r"&[A-Za-z0-9+,]+-")
 """Matches encoded characters in a name that was imported without decoding its modified UTF-7."""
-mailbox_option = click.option("--mailbox", required=True, help="Its name, with `/` between levels.")
+mailbox_option = click.option("--mailbox", required=True, help="Its name, with `/` between levels.", type=RECORDED_TEXT)
 _COMMAND_LOCATIONS: Final = {
     "deleted": "commands.recovery:deleted_mailboxes",
     "restore": "commands.recovery:restore_mailboxes",
@@ -47,6 +48,7 @@ def mailboxes() -> None:
     """Create, list, rename, delete and restore mailboxes."""
 
 
+@reads_only()
 @mailboxes.command(name="list")
 @email_option
 @click.option("--subscribed", is_flag=True, help="Only those that mail clients show.")
@@ -84,8 +86,8 @@ def create(invocation: Invocation, *, email: str, mailbox: str, special_use: str
 
 @mailboxes.command()
 @email_option
-@click.option("--mailbox", "--old-name", "mailbox", required=True, help="The present name.")
-@click.option("--new-name", required=True, help="The new name.")
+@click.option("--mailbox", "--old-name", "mailbox", required=True, help="The present name.", type=RECORDED_TEXT)
+@click.option("--new-name", required=True, help="The new name.", type=RECORDED_TEXT)
 @pass_invocation
 def rename(invocation: Invocation, *, email: str, mailbox: str, new_name: str) -> None:
     """Rename a mailbox with all mailboxes below it. INBOX stays, and its messages move."""

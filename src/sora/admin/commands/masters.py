@@ -5,6 +5,7 @@ from typing import Any
 
 import click
 
+from sora.admin.audit_rules import reads_only
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import domain_callback, make_callback
 from sora.admin.password_bounds import format_bounds, network_option, protocol_option
@@ -27,6 +28,7 @@ def masters() -> None:
     """Manage masters: users that open other accounts with their own password, as ann@example.org*NAME."""
 
 
+@reads_only()
 @masters.command(name="list")
 @json_option
 @pass_invocation
@@ -86,6 +88,7 @@ def remove(invocation: Invocation, *, name: str) -> None:
     print_text(f"removed {name}")
 
 
+@reads_only()
 @masters.command()
 @click.option("--name", callback=make_callback(MASTER_NAME.parse), help="Only what this one did.")
 @click.option(

@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from sora.admin.audit_rules import reads_only
 from sora.admin.invocation import Invocation, exit_refused, pass_invocation
 from sora.admin.terminal import dry_run_option, json_option, print_json, print_text
 from sora.administration.operations.health import get_schema
@@ -33,6 +34,7 @@ def _read_schema(invocation: Invocation, *, apply: bool) -> SchemaStatus:
     return invocation.run_in_server(server, lambda api: api(get_schema))
 
 
+@reads_only()
 @migrate.command()
 @json_option
 @pass_invocation

@@ -5,6 +5,7 @@ from typing import Any
 import attrs
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT, reads_only
 from sora.admin.client.operation_caller import NULL, OperationCaller
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import domain_callback
@@ -41,6 +42,7 @@ def _print_organisation(one: CountedOrganisation, *, as_json: bool) -> None:
         print_text(f"{name + ':':16}{value}")
 
 
+@reads_only()
 @organisations.command(name="list")
 @json_option
 @pass_invocation
@@ -64,6 +66,7 @@ def list_all(invocation: Invocation, *, as_json: bool) -> None:
         print_text(f"{', '.join(one.domains)}: {one.state.value}, accounts: {sum(attrs.astuple(one.accounts))}")
 
 
+@reads_only()
 @organisations.command()
 @click.argument("domain", callback=domain_callback)
 @json_option
@@ -80,10 +83,17 @@ def show(invocation: Invocation, *, domain: str, as_json: bool) -> None:
     type=click.Choice([state.value for state in OrganisationState]),
     help="The state. `prepared` or `active` creates the organisation of a new domain.",
 )
-@click.option("--max-accounts", metavar="NUMBER|none", help="The most accounts, with lists and teams.")
-@click.option("--max-recipients", metavar="NUMBER|none", help="The most recipients of all accounts within an hour.")
+@click.option(
+    "--max-accounts", metavar="NUMBER|none", help="The most accounts, with lists and teams.", type=RECORDED_TEXT
+)
+@click.option(
+    "--max-recipients",
+    metavar="NUMBER|none",
+    help="The most recipients of all accounts within an hour.",
+    type=RECORDED_TEXT,
+)
 @click.option("--strangers/--colleagues", default=None, help="Strangers cannot find each other or share mailboxes.")
-@click.option("--contact", help="The contact that locked users are shown.")
+@click.option("--contact", help="The contact that locked users are shown.", type=RECORDED_TEXT)
 @click.option("--same-owner", is_flag=True, help="Keep keys and rules, although all accounts are purged.")
 @json_option
 @pass_invocation

@@ -2,6 +2,7 @@
 
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT, reads_only
 from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import add_account_argument, address_callback, check_domain_known, domain_callback
@@ -24,6 +25,7 @@ def providers() -> None:
     """
 
 
+@reads_only()
 @providers.command()
 @add_account_argument()
 @json_option
@@ -43,7 +45,7 @@ def show(invocation: Invocation, *, account: str, as_json: bool) -> None:
 @providers.command()
 @click.option("--email", callback=address_callback, help="The links of this account.")
 @click.option("--domain", callback=domain_callback, help="Those of the accounts in this domain.")
-@click.option("--issuer", help="Those with this provider; can be combined with --domain.")
+@click.option("--issuer", help="Those with this provider; can be combined with --domain.", type=RECORDED_TEXT)
 @yes_option
 @pass_invocation
 def release(invocation: Invocation, *, email: str | None, domain: str | None, issuer: str | None, yes: bool) -> None:
@@ -63,7 +65,7 @@ def release(invocation: Invocation, *, email: str | None, domain: str | None, is
 
 
 @providers.command(name="main-passwords")
-@click.argument("domain")
+@click.argument("domain", type=RECORDED_TEXT)
 @click.argument("switch", type=click.Choice(["on", "off"]), required=False)
 @pass_invocation
 def main_passwords(invocation: Invocation, *, domain: str, switch: str | None) -> None:

@@ -5,6 +5,7 @@ from typing import Any
 
 import click
 
+from sora.admin.audit_rules import ACCOUNT_TEXT, RECORDED_TEXT, UnrecordedOption
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import make_callback
 from sora.admin.password_input import add_stdin_options
@@ -13,19 +14,27 @@ from sora.host.setup.answers import parse_domain, parse_report_address
 
 @click.command()
 @click.argument("domain", callback=make_callback(parse_domain))
-@click.option("--hostname", help="The name of this host, to which others connect: mail.example.org.")
-@click.option("--email", help="The address of the first account, with or without its domain.")
+@click.option(
+    "--hostname", help="The name of this host, to which others connect: mail.example.org.", type=RECORDED_TEXT
+)
+@click.option("--email", help="The address of the first account, with or without its domain.", type=ACCOUNT_TEXT)
 @add_stdin_options
 @click.option("--cert-file", type=click.Path(path_type=Path, exists=True, dir_okay=False), help="Its certificate, PEM.")
 @click.option("--key-file", type=click.Path(path_type=Path, exists=True, dir_okay=False), help="Its key, PEM.")
-@click.option("--acme-directory-url", help="Order the certificate here instead of from Let's Encrypt.")
+@click.option(
+    "--acme-directory-url", help="Order the certificate here instead of from Let's Encrypt.", type=RECORDED_TEXT
+)
 @click.option(
     "--acme-ca-file",
     type=click.Path(path_type=Path, exists=True, dir_okay=False),
     help="Certificates to trust for the connection to that authority, PEM.",
 )
-@click.option("--smarthost", help="Send all mail for other servers through this one: smtp.example.net:587, or :465.")
-@click.option("--smarthost-user", help="The user name at the smarthost. Its password is asked for.")
+@click.option(
+    "--smarthost",
+    help="Send all mail for other servers through this one: smtp.example.net:587, or :465.",
+    type=RECORDED_TEXT,
+)
+@click.option("--smarthost-user", help="The user name at the smarthost. Its password is asked for.", type=RECORDED_TEXT)
 @click.option(
     "--smarthost-password-file",
     type=click.Path(path_type=Path, exists=True, dir_okay=False),
@@ -42,7 +51,7 @@ from sora.host.setup.answers import parse_domain, parse_report_address
     default=None,
     help="Whether nginx or Caddy has ports 80 and 443, and passes requests on. Default: yes if these ports are in use.",
 )
-@click.option("--send-to", help="An address on another server, to test outgoing mail.")
+@click.option("--send-to", help="An address on another server, to test outgoing mail.", type=RECORDED_TEXT)
 @click.option(
     "--report-to",
     callback=make_callback(parse_report_address),
@@ -55,7 +64,9 @@ from sora.host.setup.answers import parse_domain, parse_report_address
     help="Convert the database of an existing host to the system's PostgreSQL, which new hosts use anyway.",
 )
 @click.option("--dry-run", is_flag=True, help="Show all that would be written, and change nothing.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask: use defaults, and replace existing files.")
+@click.option(
+    "--yes", "-y", is_flag=True, help="Do not ask: use defaults, and replace existing files.", cls=UnrecordedOption
+)
 @pass_invocation
 def quickstart(invocation: Invocation, /, **options: Any) -> None:
     """Set this host up for the mail of DOMAIN: sora, beside the Postfix that is installed.

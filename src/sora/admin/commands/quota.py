@@ -4,6 +4,7 @@ from typing import Any
 
 import click
 
+from sora.admin.audit_rules import reads_only
 from sora.admin.client.operation_caller import Handler, OperationCaller
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import (
@@ -94,6 +95,7 @@ def quota() -> None:
     """Show and set quotas of accounts and domains. Accounts without one have `[quota]`."""
 
 
+@reads_only()
 @quota.command()
 @email_option
 @domain_option

@@ -5,7 +5,9 @@ from datetime import datetime
 
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT, reads_only
 from sora.admin.client.operation_caller import OperationCaller
+from sora.admin.command_audit import get_command_record
 from sora.admin.invocation import Invocation, exit_refused, pass_invocation
 from sora.admin.parameters import add_account_argument, moment_callback
 from sora.admin.terminal import (
@@ -28,7 +30,7 @@ from sora.core.errors import NoSuchMailbox
 from sora.core.units import format_duration
 from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name
 from sora.mail.mailbox.recovery import RestoredPart
-from sora.self_service.recovery import DeletedMailbox, DeletedMessage, RestoredTree
+from sora.self_service.recovery import DeletedMailbox, DeletedMessage, RestoredMessageCount, RestoredTree
 from sora.storage.interfaces.recovery import parse_expunged_id
 
 
@@ -52,7 +54,9 @@ def _describe_retention(invocation: Invocation) -> str:
     return f"deleted mail is kept for {format_duration(invocation.load_configuration().cleanup.grace_period)}"
 
 
-mailbox_option = click.option("--mailbox", help="Only from this mailbox, as it is or was last called.")
+mailbox_option = click.option(
+    "--mailbox", help="Only from this mailbox, as it is or was last called.", type=RECORDED_TEXT
+)
 since_option = click.option(
     "--since", callback=moment_callback, help="Only what was deleted since then: 2h, 2026-12-31."
 )
@@ -63,10 +67,11 @@ at_option = click.option(
     help="What the mailbox had then (2h, 2026-12-31T08:00) and no longer has, moved or deleted.",
 )
 into_option = click.option(
-    "--into", metavar="MAILBOX", help="Restore into this mailbox, which is created if necessary."
+    "--into", metavar="MAILBOX", help="Restore into this mailbox, which is created if necessary.", type=RECORDED_TEXT
 )
 
 
+@reads_only()
 @click.command(name="deleted")
 @add_account_argument()
 @mailbox_option
@@ -127,8 +132,8 @@ def _print_part(part: RestoredPart, *, would: bool, as_json: bool) -> None:
 
 @click.command(name="restore")
 @add_account_argument(before="ids")
-@click.argument("ids", nargs=-1, metavar="[ID...]")
-@click.option("--ids", "more", multiple=True, help="The same, with commas between them.")
+@click.argument("ids", nargs=-1, metavar="[ID...]", type=RECORDED_TEXT)
+@click.option("--ids", "more", multiple=True, help="The same, with commas between them.", type=RECORDED_TEXT)
 @mailbox_option
 @since_option
 @until_option
@@ -158,17 +163,23 @@ def restore_messages(
     ids = _parse_ids((*ids, *more))
     if not (ids or mailbox or since or until or at):
         raise click.UsageError("name messages by their IDs, or --mailbox, --since, --until or --at")
-    done = invocation.call(
-        restore_messages_,
-        email=account,
-        ids=ids or None,
-        mailbox=mailbox,
-        since=since,
-        until=until,
-        at=at,
-        into=into,
-        dry_run=dry_run,
-    )
+
+    async def work(api: OperationCaller) -> RestoredMessageCount:
+        done = await api(
+            restore_messages_,
+            email=account,
+            ids=ids or None,
+            mailbox=mailbox,
+            since=since,
+            until=until,
+            at=at,
+            into=into,
+            dry_run=dry_run,
+        )
+        get_command_record().has_problems = done.messages == 0
+        return done
+
+    done = invocation.run_with_api(work)
     for part in done.parts:
         _print_part(part, would=dry_run, as_json=as_json)
     if done.messages == 0:
@@ -180,6 +191,7 @@ def restore_messages(
         )
 
 
+@reads_only()
 @click.command(name="deleted")
 @add_account_argument()
 @json_option
@@ -216,7 +228,7 @@ def _print_tree(tree: RestoredTree, *, as_json: bool) -> None:
 
 @click.command(name="restore")
 @add_account_argument(before="names")
-@click.argument("names", nargs=-1, metavar="MAILBOX...")
+@click.argument("names", nargs=-1, metavar="MAILBOX...", type=RECORDED_TEXT)
 @into_option
 @json_option
 @pass_invocation

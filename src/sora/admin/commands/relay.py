@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 
 import click
 
+from sora.admin.audit_rules import reads_only
 from sora.admin.client.operation_caller import Handler, OperationCaller, OperationDeclined
 from sora.admin.command_group import add_other_name
 from sora.admin.invocation import REFUSED, Invocation, pass_invocation
@@ -44,6 +45,7 @@ def relay() -> None:
 ids_argument = click.argument("ids", type=click.IntRange(1), nargs=-1, metavar="ID...")
 
 
+@reads_only()
 @relay.command(name="list")
 @click.option("--status", type=click.Choice([state.value for state in OutboxState]), help="Only these.")
 @json_option
@@ -119,6 +121,7 @@ def _format_state(destination: Destination) -> str:
     )
 
 
+@reads_only()
 @relay.command()
 @click.argument("id", type=click.IntRange(1))
 @pass_invocation
@@ -171,6 +174,7 @@ def delete(invocation: Invocation, *, ids: Sequence[int], yes: bool) -> None:
         sys.exit(REFUSED)
 
 
+@reads_only()
 @relay.command()
 @json_option
 @pass_invocation

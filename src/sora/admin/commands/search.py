@@ -5,6 +5,7 @@ from typing import Any
 
 import click
 
+from sora.admin.audit_rules import PRIVATE_TEXT, RECORDED_TEXT
 from sora.admin.invocation import REFUSED, Invocation, pass_invocation
 from sora.admin.parameters import add_account_argument, moment_callback
 from sora.admin.terminal import TerminalTable, format_time, json_option, print_json, print_note
@@ -16,11 +17,11 @@ from sora.self_service.summaries import Summary
 
 @click.command()
 @add_account_argument(before="words")
-@click.argument("words", nargs=-1, metavar="[WORD...]")
-@click.option("--mailbox", help="Only those of this mailbox.")
-@click.option("--from", "sender", help="This is in the sender's name or address.")
-@click.option("--to", help="This is in the recipients' names or addresses.")
-@click.option("--subject", help="This is in the subject.")
+@click.argument("words", nargs=-1, metavar="[WORD...]", type=PRIVATE_TEXT)
+@click.option("--mailbox", help="Only those of this mailbox.", type=RECORDED_TEXT)
+@click.option("--from", "sender", help="This is in the sender's name or address.", type=RECORDED_TEXT)
+@click.option("--to", help="This is in the recipients' names or addresses.", type=RECORDED_TEXT)
+@click.option("--subject", help="This is in the subject.", type=PRIVATE_TEXT)
 @click.option(
     "--since", callback=moment_callback, help="Only messages that arrived on that day or later: 7d, 2026-12-31."
 )

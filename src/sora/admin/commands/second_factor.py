@@ -2,6 +2,7 @@
 
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT, reads_only
 from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import add_account_argument
@@ -21,6 +22,7 @@ def second_factor() -> None:
     """
 
 
+@reads_only()
 @second_factor.command()
 @add_account_argument()
 @json_option
@@ -65,7 +67,7 @@ def reset(invocation: Invocation, *, account: str, yes: bool) -> None:
 
 
 @second_factor.command()
-@click.argument("domain")
+@click.argument("domain", type=RECORDED_TEXT)
 @click.option("--off", is_flag=True, help="Stop requiring it. Accounts keep the factors that they have.")
 @pass_invocation
 def require(invocation: Invocation, *, domain: str, off: bool) -> None:

@@ -5,6 +5,7 @@ from typing import Any, TypeVar
 
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT, reads_only
 from sora.admin.client.operation_caller import Handler, OperationCaller
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import (
@@ -50,7 +51,9 @@ T = TypeVar("T")
 group_option = click.option(
     "--group", callback=make_callback(parse_group), required=True, help="The group: $sales@example.org."
 )
-mailbox_option = click.option("--mailbox", required=True, help="The mailbox, as its owner calls it.")
+mailbox_option = click.option(
+    "--mailbox", required=True, help="The mailbox, as its owner calls it.", type=RECORDED_TEXT
+)
 owner_option = click.option("--email", callback=address_callback, help="The account that the mailbox belongs to.")
 domain_option = click.option("--domain", callback=domain_callback, help="The domain that the mailbox belongs to.")
 required_domain_option = click.option("--domain", callback=domain_callback, required=True, help="The domain.")
@@ -125,6 +128,7 @@ def remove(invocation: Invocation, *, group: str, email: str) -> None:
     )
 
 
+@reads_only()
 @groups.command(name="list")
 @domain_option
 @json_option
@@ -228,6 +232,7 @@ def revoke(
     print_text(f"{identifier}: none")
 
 
+@reads_only()
 @acl.command(name="list")
 @owner_option
 @domain_option
@@ -291,6 +296,7 @@ def delete_shared(invocation: Invocation, *, domain: str, mailbox: str, yes: boo
     print_text(f"deleted {invocation.run_with_api(work)} of {domain}")
 
 
+@reads_only()
 @shared.command(name="list")
 @required_domain_option
 @json_option

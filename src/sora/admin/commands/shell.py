@@ -5,6 +5,7 @@ import platform
 import click
 
 from sora import __version__
+from sora.admin.audit_rules import reads_only
 from sora.admin.completion import SHELLS, make_script
 from sora.admin.manual import make_page
 from sora.admin.terminal import print_content, print_text
@@ -24,6 +25,7 @@ def completion(shell: str) -> None:
     print_content(make_script(_get_root_command(), shell).encode())
 
 
+@reads_only()
 @click.command()
 @click.option("--details", is_flag=True, help="Also print the version of Python, and if the compiled module is in use.")
 def version(*, details: bool) -> None:

@@ -8,6 +8,7 @@ import attrs
 import click
 from blake3 import blake3
 
+from sora.admin.audit_rules import RECORDED_TEXT, reads_only
 from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.invocation import REFUSED, Invocation, exit_refused, pass_invocation
 from sora.admin.parameters import email_option
@@ -42,9 +43,12 @@ def sieve() -> None:
 
 
 file_argument = click.argument("file", type=click.File("rb"))
-name_option = click.option("--name", default=DEFAULT_NAME, show_default=True, help="The script's name.")
+name_option = click.option(
+    "--name", default=DEFAULT_NAME, show_default=True, help="The script's name.", type=RECORDED_TEXT
+)
 
 
+@reads_only()
 @sieve.command()
 @click.argument("files", type=click.File("rb"), nargs=-1, required=True)
 @json_option
@@ -75,6 +79,7 @@ def check(invocation: Invocation, *, files: tuple[Any, ...], as_json: bool) -> N
         print_text("no errors")
 
 
+@reads_only()
 @sieve.command(name="list")
 @email_option
 @json_option
@@ -96,6 +101,7 @@ def list_(invocation: Invocation, *, email: str, as_json: bool) -> None:
     )
 
 
+@reads_only()
 @sieve.command()
 @email_option
 @json_option
@@ -109,6 +115,7 @@ def log(invocation: Invocation, *, email: str, as_json: bool) -> None:
         print_text(f"{row.failed_at:%Y-%m-%d %H:%M:%S}  {row.name}: {row.failure}")
 
 
+@reads_only()
 @sieve.command()
 @email_option
 @name_option
@@ -162,8 +169,8 @@ def delete(invocation: Invocation, *, email: str, name: str) -> None:
 
 @sieve.command()
 @email_option
-@click.option("--old", required=True, help="The present name.")
-@click.option("--new", required=True, help="The new name.")
+@click.option("--old", required=True, help="The present name.", type=RECORDED_TEXT)
+@click.option("--new", required=True, help="The new name.", type=RECORDED_TEXT)
 @pass_invocation
 def rename(invocation: Invocation, *, email: str, old: str, new: str) -> None:
     """Rename a script. An active script stays active."""
@@ -183,6 +190,7 @@ def rename(invocation: Invocation, *, email: str, old: str, new: str) -> None:
 # ---------------------------------------------------------------- explaining
 
 
+@reads_only()
 @sieve.command()
 @email_option
 @click.option("--from", "sender", default="", help="The envelope sender.")

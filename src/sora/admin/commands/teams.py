@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT, reads_only
 from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import address_callback, domain_callback, new_address_callback
@@ -93,7 +94,7 @@ def teams() -> None:
 @teams.command()
 @click.argument("email", metavar="ADDRESS", callback=new_address_callback)
 @members_argument
-@click.option("--name", help="The name that recipients see.")
+@click.option("--name", help="The name that recipients see.", type=RECORDED_TEXT)
 @click.option(
     "--existing", is_flag=True, help="Turn the account with this address into the team. The members get all its mail."
 )
@@ -129,6 +130,7 @@ def remove(invocation: Invocation, *, email: str, members: list[str], as_json: b
     _note_remaining_senders(team.email, members, team.people)
 
 
+@reads_only()
 @teams.command()
 @address_argument
 @json_option
@@ -138,6 +140,7 @@ def show(invocation: Invocation, *, email: str, as_json: bool) -> None:
     _print_team(invocation.call(get_team, email=email), as_json=as_json)
 
 
+@reads_only()
 @teams.command(name="list")
 @click.option("--domain", callback=domain_callback, help="Only the teams of this domain.")
 @json_option
@@ -207,6 +210,7 @@ def revoke(invocation: Invocation, *, email: str, identifier: str) -> None:
     _note_remaining_senders(answer.email, [identifier], answer.people)
 
 
+@reads_only()
 @send_as.command(name="list")
 @address_argument
 @json_option

@@ -5,6 +5,7 @@ from ipaddress import ip_network
 
 import click
 
+from sora.admin.audit_rules import reads_only
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.terminal import TerminalTable, json_option, print_json, print_text
 from sora.administration.operations.throttle import forgive, list_throttled
@@ -39,6 +40,7 @@ def throttle() -> None:
     """
 
 
+@reads_only()
 @throttle.command("list")
 @target_argument
 @json_option

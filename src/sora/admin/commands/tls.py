@@ -5,6 +5,7 @@ from pathlib import Path
 
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT, reads_only
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.terminal import (
     TerminalTable,
@@ -26,7 +27,7 @@ from sora.administration.operations.certificates import (
     renew_certificate,
 )
 
-name_argument = click.argument("name")
+name_argument = click.argument("name", type=RECORDED_TEXT)
 
 
 @click.group()
@@ -34,6 +35,7 @@ def tls() -> None:
     """Manage certificates with `tls.provider = "letsencrypt"`."""
 
 
+@reads_only()
 @tls.command(name="list")
 @json_option
 @pass_invocation
@@ -56,6 +58,7 @@ def _find_next_order(certificate: Certificate) -> datetime | None:
     return max((moment for moment in (certificate.renew_at, certificate.retry_at) if moment is not None), default=None)
 
 
+@reads_only()
 @tls.command()
 @name_argument
 @json_option

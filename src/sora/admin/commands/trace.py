@@ -6,6 +6,7 @@ from typing import Any, Final
 
 import click
 
+from sora.admin.audit_rules import reads_only
 from sora.admin.invocation import REFUSED, Invocation, pass_invocation
 from sora.admin.parameters import address_callback, moment_callback
 from sora.admin.terminal import json_option, make_visible, print_json, print_note, print_text
@@ -30,6 +31,7 @@ def _parse_recipient(context: click.Context, parameter: click.Parameter, value: 
     return address
 
 
+@reads_only()
 @click.command()
 @click.option("--queue-id", help="The queue ID of the message, as in Postfix's log.")
 @click.option("--message-id", help="The Message-ID, with or without brackets.")

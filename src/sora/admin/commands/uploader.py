@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 import click
 
+from sora.admin.audit_rules import reads_only
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.terminal import (
     TerminalTable,
@@ -23,6 +24,7 @@ def uploader() -> None:
     """Show and retry uploads to the object store. Until then their data is in the database."""
 
 
+@reads_only()
 @uploader.command()
 @click.option("--show-failed/--no-show-failed", default=True, help="List some that failed.")
 @click.option("--failed-limit", type=click.IntRange(1, PAGE_SIZE_MAX), default=10, show_default=True, help="How many.")

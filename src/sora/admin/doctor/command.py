@@ -5,6 +5,7 @@ import sys
 
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT
 from sora.admin.invocation import MISUSED, REFUSED, Invocation, exit_refused, pass_invocation
 from sora.admin.parameters import dns_server_option, domain_callback
 from sora.admin.terminal import json_option, print_note
@@ -13,7 +14,7 @@ from sora.host.setup.unit import CONFIG
 
 
 @click.command()
-@click.argument("checks", nargs=-1, metavar="[CHECK]...")
+@click.argument("checks", nargs=-1, metavar="[CHECK]...", type=RECORDED_TEXT)
 @click.option("--domain", "domains", multiple=True, callback=domain_callback, help="A domain to check (repeatable).")
 @dns_server_option
 @click.option("--report", is_flag=True, help="For a timer: run the checks that are due, and mail what is new.")

@@ -6,6 +6,7 @@ from typing import Any, BinaryIO, Final, Generic, TypeVar
 
 import attrs
 
+from sora.admin.command_audit import get_command_record
 from sora.admin.invocation import REFUSED
 from sora.admin.terminal import TerminalProgress, print_json, print_note, print_text
 from sora.auth.passwd_file import SkippedPasswdLine
@@ -54,6 +55,9 @@ class AccountFileImport(Generic[T]):
                         self.taken.append(row)
                         self._counts[result] += 1
                 progress.show(at + len(part))
+        # The refusal to create an account that exists is expected.
+        record = get_command_record()
+        record.refusal, record.has_problems = None, not all(entry.exists for entry in self._skipped)
 
     def run(self, start: Callable[[], object]) -> None:
         """Call `start`, which opens the storage for `take_rows`. A dry run also works without the storage."""

@@ -9,6 +9,7 @@ from typing import Any, Final
 import click
 from twisted.internet.interfaces import IReactorTime
 
+from sora.admin.command_audit import get_command_record
 from sora.admin.invocation import REFUSED, Invocation
 from sora.admin.terminal import format_octets, print_json, print_text
 from sora.aio import Reactor
@@ -153,7 +154,9 @@ def run_bulk_command(
         async with open_bulk_run(
             storage, configuration, clock, processes=processes, on_report=on_report, **options
         ) as opened:
-            return await work(opened)
+            is_complete = await work(opened)
+        get_command_record().has_problems = not is_complete
+        return is_complete
 
     if not invocation.run_with_storage(run, waits=True):
         sys.exit(REFUSED)

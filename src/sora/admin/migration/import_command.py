@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import email_option, message_max_option, progress_option, size_callback
 from sora.admin.terminal import dry_run_option, json_option
@@ -29,7 +30,10 @@ def _parse_labels(_: click.Context, __: click.Parameter, values: tuple[str, ...]
 @email_option
 @click.option("--path", required=True, type=click.Path(exists=True), help="A file, an archive, or a folder of them.")
 @click.option(
-    "--into", metavar="MAILBOX", help="The mailbox for all messages. Default: as files, folders and labels say."
+    "--into",
+    metavar="MAILBOX",
+    help="The mailbox for all messages. Default: as files, folders and labels say.",
+    type=RECORDED_TEXT,
 )
 @click.option(
     "--label",

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import click
 
+from sora.admin.audit_rules import ACCOUNT_TEXT, PRIVATE_TEXT, RECORDED_TEXT, reads_only
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import (
     jobs_option,
@@ -35,6 +36,7 @@ unique_id_option = click.option(
     "make_unique_id",
     callback=make_callback(make_unique_id_maker),
     help="Dovecot's setting of that name, if it is not the default.",
+    type=PRIVATE_TEXT,
 )
 
 
@@ -88,7 +90,7 @@ def read_users(email: str | None, path: str | None, users: Any) -> list[tuple[st
 
 
 users_options: Final = (
-    click.option("--email", help="The account, by any of its addresses."),
+    click.option("--email", help="The account, by any of its addresses.", type=ACCOUNT_TEXT),
     click.option("--path", "--maildir-path", "path", type=click.Path(file_okay=False), help="The Maildir."),
     click.option(
         "--users", type=click.File("r"), help="A file with several accounts: an address and a path on each line."
@@ -124,8 +126,13 @@ def with_options(options: Sequence[Callable[[F], F]]) -> Callable[[F], F]:
     is_flag=True,
     help="Keep UIDs and UIDVALIDITY, so that mail clients need not fetch all mail again.",
 )
-@click.option("--sieve-path", "--sieve", "sieve_path", help="A filter script, or a folder of them.")
-@click.option("--prefix", default="", help="The prefix of mailbox names, as in the old server's namespace: INBOX/.")
+@click.option("--sieve-path", "--sieve", "sieve_path", help="A filter script, or a folder of them.", type=RECORDED_TEXT)
+@click.option(
+    "--prefix",
+    default="",
+    help="The prefix of mailbox names, as in the old server's namespace: INBOX/.",
+    type=RECORDED_TEXT,
+)
 @click.option(
     "--special-use",
     "special_uses",
@@ -185,6 +192,7 @@ def import_maildir(
     run_bulk_command(invocation, work, as_json=as_json, jobs=jobs, progress=progress)
 
 
+@reads_only()
 @click.command(name="export-maildir")
 @with_options(users_options)
 @click.option(

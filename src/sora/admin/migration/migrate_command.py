@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT
 from sora.admin.invocation import Invocation, exit_refused, pass_invocation
 from sora.admin.migration.maildir_commands import unique_id_option
 from sora.admin.parameters import (
@@ -24,15 +25,21 @@ DEFAULT_STAGING: Final = "/var/lib/sora/dovecot"
 
 
 @click.command(name="migrate-dovecot")
-@click.option("--user", "users", multiple=True, help="A user's address (repeatable).")
+@click.option("--user", "users", multiple=True, help="A user's address (repeatable).", type=RECORDED_TEXT)
 @click.option("--all", "everybody", is_flag=True, help="All users that Dovecot can list.")
-@click.option("--dovecot-config", metavar="FILE", help="Dovecot's configuration, if it is not in the usual place.")
+@click.option(
+    "--dovecot-config",
+    metavar="FILE",
+    help="Dovecot's configuration, if it is not in the usual place.",
+    type=RECORDED_TEXT,
+)
 @click.option(
     "--staging",
     default=DEFAULT_STAGING,
     show_default=True,
     metavar="FOLDER",
     help="The folder for copies of mail in other formats (mdbox, sdbox). Dovecot's mail user must be able to write it.",
+    type=RECORDED_TEXT,
 )
 @unique_id_option
 @jobs_option
@@ -42,6 +49,7 @@ DEFAULT_STAGING: Final = "/var/lib/sora/dovecot"
     "backend",
     metavar="BACKEND",
     help="Switch the users to this server, by its name in the proxies' configuration, '' if it is the default.",
+    type=RECORDED_TEXT,
 )
 @click.option("--back", is_flag=True, help="Move users back to Dovecot, with its name in --switch-to.")
 @click.option("--despite-problems", "despite", is_flag=True, help="Also switch users with mail that cannot be copied.")

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from sora.admin.audit_rules import ACCOUNT_TEXT, PRIVATE_TEXT, RECORDED_TEXT
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import (
     jobs_option,
@@ -35,14 +36,14 @@ def _parse_renamed(_: click.Context, __: click.Parameter, values: tuple[str, ...
 
 
 @click.command()
-@click.option("--email", help="The account here, by any of its addresses.")
-@click.option("--user", help="The user name on the other server. Default: the address.")
+@click.option("--email", help="The account here, by any of its addresses.", type=ACCOUNT_TEXT)
+@click.option("--user", help="The user name on the other server. Default: the address.", type=RECORDED_TEXT)
 @click.option(
     "--users",
     type=click.File("r"),
     help="A file with several accounts: the address here and the user name there on each line.",
 )
-@click.option("--host", required=True, help="The other server.")
+@click.option("--host", required=True, help="The other server.", type=RECORDED_TEXT)
 @click.option("--port", type=click.IntRange(1, 65_535), help="The port. Default: 993 or 143.")
 @click.option(
     "--tls", type=click.Choice(list(DEFAULT_PORTS)), default="implicit", show_default=True, help="The use of TLS."
@@ -52,8 +53,9 @@ def _parse_renamed(_: click.Context, __: click.Parameter, values: tuple[str, ...
     "--password-from",
     metavar="file:PATH|env:NAME",
     help="The password; {user} stands for the user name. Default: ask for it.",
+    type=PRIVATE_TEXT,
 )
-@click.option("--master", help="The master user that signs in for the users.")
+@click.option("--master", help="The master user that signs in for the users.", type=RECORDED_TEXT)
 @click.option("--oauth", is_flag=True, help="The password is an access token (XOAUTH2, OAUTHBEARER).")
 @click.option(
     "--preserve-uids",
@@ -68,7 +70,7 @@ def _parse_renamed(_: click.Context, __: click.Parameter, values: tuple[str, ...
     metavar="THERE=HERE",
     help="Rename a mailbox (repeatable).",
 )
-@click.option("--strip", default="", help="Remove this prefix from names: INBOX/.")
+@click.option("--strip", default="", help="Remove this prefix from names: INBOX/.", type=RECORDED_TEXT)
 @patterns_option
 @click.option("--rate", callback=size_callback, help="The maximum rate for each account in bytes a second: 2mb.")
 @jobs_option

@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from sora.admin.audit_rules import RECORDED_TEXT
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import address_callback, domain_callback
 from sora.admin.terminal import (
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
 @click.command()
 @click.option("--email", callback=address_callback, help="An address of the account.")
 @click.option("--domain", callback=domain_callback, help="A domain, with all accounts that its home cell has.")
-@click.option("--to", "to_cell", metavar="CELL", help="The cell to move to.")
+@click.option("--to", "to_cell", metavar="CELL", help="The cell to move to.", type=RECORDED_TEXT)
 @click.option("--abort", is_flag=True, help="Undo a move that is not finished, and delete what it has copied.")
 @dry_run_option
 @json_option
@@ -53,13 +54,13 @@ def move(
     configuration = invocation.load_configuration()
 
     async def work(reactor: "Reactor") -> "MoveReport":
-        from sora.admin.command_audit import record_command
+        from sora.admin.command_audit import begin_record, record_outcome
         from sora.admin.move.mover import AccountMover, find_subject
         from sora.app.wiring.cells import open_cells
 
-        async with open_cells(configuration, reactor) as cells:
+        async with open_cells(configuration, reactor) as cells, record_outcome():
             subject = await find_subject(cells, name)
-            await record_command((await cells.open_cell(subject.cell)).store)
+            await begin_record((await cells.open_cell(subject.cell)).store, reactor)
             target = to_cell or (subject.cell if subject.record is None else subject.record.target)
             with TerminalProgress("messages") as progress:
                 mover = AccountMover(cells, subject, target, reactor, progress.show)

@@ -32,7 +32,7 @@ class ParsedAccountTable:
     ignored_columns: tuple[str, ...]
 
 
-@OPERATIONS.add("POST", "/account-tables", changes=False, secret=True, body_max=4 * TABLE_LENGTH_MAX)
+@OPERATIONS.add("POST", "/account-tables", changes=False, secret=True, body_max=4 * TABLE_LENGTH_MAX, is_routed=False)
 async def parse_account_table(caller: AdministrationCaller, command: ParseAccountTable) -> ParsedAccountTable:
     """Return the accounts that a CSV table describes, without creating them."""
     read_table = partial(read_account_table, encoding="utf-8", domain=caller.key.domain)

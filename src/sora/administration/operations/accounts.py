@@ -26,7 +26,7 @@ from sora.mail.address_directory import provide_account, reload_account
 from sora.rest.json_values import make_answer
 from sora.rest.operation import OperationList, RequiredMembers, body, path, query
 from sora.rest.problem import InvalidValue, RequestProblem, make_value_problem
-from sora.rest.value_kinds import BOOLEAN, choice, list_of, text
+from sora.rest.value_kinds import BOOLEAN, AuditRule, ValueRole, choice, list_of, text
 from sora.self_service.passwords import PASSWORD
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus
 
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 OPERATIONS = OperationList()
 _ABOVE_ALL_SIZES = 10**18
 
-HASH = text(1, 1_024, format="password-hash", examples=[f"{{BLF-CRYPT}}$2y$12${'O' * 53}"])
+HASH = text(1, 1_024, format="password-hash", examples=[f"{{BLF-CRYPT}}$2y$12${'O' * 53}"], audit=AuditRule.NAME_ONLY)
 ALIASES_MAX = 1_000
 _SERVER_PATTERN = r"^([A-Za-z0-9_.-]+(:[0-9]{1,5})?|\[[0-9A-Fa-f:.]+\]:[0-9]{1,5}|[0-9A-Fa-f:.]+)?$"
 
@@ -48,7 +48,7 @@ def _parse_server(value: str) -> str:
     return value.lower()
 
 
-BACKEND = text(0, 261, pattern=_SERVER_PATTERN, check=_parse_server, examples=["mail2"])
+BACKEND = text(0, 261, pattern=_SERVER_PATTERN, check=_parse_server, examples=["mail2"], audit=AuditRule.VALUE)
 
 
 @attrs.frozen
@@ -112,7 +112,7 @@ class ListAccounts:
     search: str | None = query(text(1, 255), "Only accounts with this text in a present or former address.", None)
 
 
-@OPERATIONS.add("GET", "/accounts", shows_summary=True)
+@OPERATIONS.add("GET", "/accounts", shows_summary=True, is_routed=False)
 async def list_accounts(caller: AdministrationCaller, command: ListAccounts) -> Accounts:
     """List accounts by address, with their usage."""
     domain = command.domain or caller.key.domain
@@ -168,7 +168,7 @@ def _parse_size_position(after: str) -> tuple[int, str]:
     return int(found[1]), found[2]
 
 
-@OPERATIONS.add("GET", "/account-summaries", shows_summary=True)
+@OPERATIONS.add("GET", "/account-summaries", shows_summary=True, is_routed=False)
 async def list_account_summaries(caller: AdministrationCaller, command: ListAccountSummaries) -> AccountSummaries:
     """List accounts by address or by storage, with the names of their people."""
     domain, part = command.domain or caller.key.domain, command.search and command.search.lower()
@@ -193,10 +193,16 @@ async def list_account_summaries(caller: AdministrationCaller, command: ListAcco
 
 @attrs.frozen
 class CreateAccount:
-    email: str = body(NEW_ADDRESS, "The address. `*@DOMAIN` receives mail for all unknown addresses of the domain.")
+    email: str = body(
+        NEW_ADDRESS,
+        "The address. `*@DOMAIN` receives mail for all unknown addresses of the domain.",
+        role=ValueRole.NEW_ACCOUNT,
+    )
     password: str | None = body(PASSWORD, "The main password. Without one, only app passwords open the account.", None)
     password_hash: str | None = body(HASH, "A hash from another mail server instead of the password.", None)
-    aliases: tuple[str, ...] = body(list_of(NEW_ADDRESS, ALIASES_MAX), "Additional addresses.", ())
+    aliases: tuple[str, ...] = body(
+        list_of(NEW_ADDRESS, ALIASES_MAX), "Additional addresses.", (), role=ValueRole.NEW_ALIAS
+    )
     new_domain: bool = body(BOOLEAN, NEW_DOMAIN_HELP, True)
     suspended: bool = body(BOOLEAN, "Suspend the account. Administrators of its domain can activate it.", False)
     AMONG = (RequiredMembers(("password", "password_hash"), at_most_one=True),)
@@ -251,7 +257,7 @@ async def refuse_directory_person(caller: AdministrationCaller, address: str) ->
             raise AccountExists(f"{address} has an account from the user directory: change that one")
 
 
-@OPERATIONS.add("POST", "/accounts", status=HTTPStatus.CREATED)
+@OPERATIONS.add("POST", "/accounts", status=HTTPStatus.CREATED, also_recorded_as=("accounts create", "create profile"))
 async def create_account(caller: AdministrationCaller, command: CreateAccount) -> Account:
     """Create an account with its usual mailboxes.
 
@@ -291,7 +297,12 @@ class Usable(Enum):
 class UpdateAccount(OneAccount):
     password: str | None = body(PASSWORD, "The new main password.", None)
     password_hash: str | None = body(HASH, "A hash from another mail server instead of the password.", None)
-    no_password: bool = body(BOOLEAN, "Remove the main password, so that only app passwords open the account.", False)
+    no_password: bool = body(
+        BOOLEAN,
+        "Remove the main password, so that only app passwords open the account.",
+        False,
+        audit=AuditRule.NAME_ONLY,
+    )
     status: Usable | None = body(
         choice(Usable), "`suspended` refuses sign-ins. `active` allows them, and lets a leaver return.", None
     )
@@ -337,7 +348,7 @@ async def find_present_scram(caller: AdministrationCaller, row: AccountRow) -> s
     return None if login is None or login.main_credential is None else login.main_credential.scram
 
 
-@OPERATIONS.add("PATCH", "/accounts/{email}")
+@OPERATIONS.add("PATCH", "/accounts/{email}", also_recorded_as=("accounts update", "update profile"))
 async def update_account(caller: AdministrationCaller, command: UpdateAccount) -> Account:
     """Change an account. Other fields stay unchanged."""
     is_only_rename = command == UpdateAccount(email=command.email, make_primary=True)
@@ -377,7 +388,16 @@ class SetPassword(OneAccount):
     AMONG = (RequiredMembers(("password", "password_hash"), at_least_one=True, at_most_one=True),)
 
 
-@OPERATIONS.add("PUT", "/accounts/{email}")
+@OPERATIONS.add(
+    "PUT",
+    "/accounts/{email}",
+    also_recorded_as=(
+        "accounts update: password",
+        "update account: password",
+        "update account: password_hash",
+        "update profile: password",
+    ),
+)
 async def set_password(caller: AdministrationCaller, command: SetPassword) -> Account:
     """Set the main password."""
     return await update_account(caller, UpdateAccount(**attrs.asdict(command)))
@@ -385,12 +405,12 @@ async def set_password(caller: AdministrationCaller, command: SetPassword) -> Ac
 
 @attrs.frozen
 class DeleteAccount:
-    email: str = path(ADDRESS, "The account's primary address.")
+    email: str = path(ADDRESS, "The account's primary address.", role=ValueRole.ACCOUNT | ValueRole.MAY_BE_PURGED)
     free_address: bool = query(BOOLEAN, "Let other accounts have its addresses at once.", False)
     purge: bool = query(BOOLEAN, "Delete its mail at the next clean-up, without a grace period.", False)
 
 
-@OPERATIONS.add("DELETE", "/accounts/{email}")
+@OPERATIONS.add("DELETE", "/accounts/{email}", also_recorded_as=("accounts delete",))
 async def delete_account(caller: AdministrationCaller, command: DeleteAccount) -> Account:
     """Delete an account.
 
@@ -410,7 +430,7 @@ async def delete_account(caller: AdministrationCaller, command: DeleteAccount) -
     return make_account_answer(caller, await reload_account(accounts, row, [make_released_name(command.email, row.id)]))
 
 
-@OPERATIONS.add("POST", "/accounts/{email}/restore")
+@OPERATIONS.add("POST", "/accounts/{email}/restore", also_recorded_as=("accounts restore",))
 async def restore_account(caller: AdministrationCaller, command: OneAccount) -> Account:
     """Restore a deleted account with all its mail."""
     row = await caller.find_account(command.email, personal=True)
@@ -433,11 +453,14 @@ class OneAlias(OneAccount):
 
 
 @attrs.frozen
-class AddAlias(OneAlias):
+class AddAlias(OneAccount):
+    alias: str = path(NEW_ADDRESS, "The additional address.", role=ValueRole.NEW_ALIAS)
     new_domain: bool = query(BOOLEAN, NEW_DOMAIN_HELP, True)
 
 
-@OPERATIONS.add("PUT", "/accounts/{email}/aliases/{alias}")
+@OPERATIONS.add(
+    "PUT", "/accounts/{email}/aliases/{alias}", also_recorded_as=("accounts update: added", "update profile: aliases")
+)
 async def add_alias(caller: AdministrationCaller, command: AddAlias) -> Account:
     """Add an address, or confirm one that the account had given up before a restore."""
     row = await caller.find_account(command.email, personal=True)
@@ -453,7 +476,16 @@ async def add_alias(caller: AdministrationCaller, command: AddAlias) -> Account:
     return make_account_answer(caller, await reload_account(accounts, row, [command.alias]), freed)
 
 
-@OPERATIONS.add("DELETE", "/accounts/{email}/aliases/{alias}")
+@OPERATIONS.add(
+    "DELETE",
+    "/accounts/{email}/aliases/{alias}",
+    also_recorded_as=(
+        "accounts update: removed",
+        "update profile: removed_aliases",
+        "delete address",
+        "credentials delete",
+    ),
+)
 async def remove_alias(caller: AdministrationCaller, command: OneAlias) -> Account:
     """Remove an alias."""
     row = await caller.find_account(command.email, personal=True)
@@ -518,8 +550,13 @@ async def get_address(caller: AdministrationCaller, command: OneAccount) -> Addr
     return AddressOwner(command.email, role, make_account_answer(caller, row))
 
 
-@OPERATIONS.add("DELETE", "/credentials/{email}")
-async def delete_address(caller: AdministrationCaller, command: OneAccount) -> Account:
+@attrs.frozen
+class DeleteAddress:
+    email: str = path(ADDRESS, "Any address of the account.", role=ValueRole.ADDRESS_ITSELF)
+
+
+@OPERATIONS.add("DELETE", "/credentials/{email}", also_recorded_as=("credentials delete",))
+async def delete_address(caller: AdministrationCaller, command: DeleteAddress) -> Account:
     """Remove an alias from its account, and the password named after it."""
     row = await caller.find_account(command.email, personal=True, as_holder=True)
     if row.address == command.email:

@@ -8,7 +8,7 @@ from sora.administration.caller import AdministrationCaller, refuse_team
 from sora.administration.parameters import DOMAIN, OneAccount
 from sora.core.errors import Impossible
 from sora.rest.operation import NoParameters, OperationList, RequiredMembers, body
-from sora.rest.value_kinds import BOOLEAN, list_of
+from sora.rest.value_kinds import BOOLEAN, AuditRule, ValueRole, list_of
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.administrators import AdministratorRow
 
@@ -35,12 +35,20 @@ async def list_administrators(caller: AdministrationCaller, command: NoParameter
 
 @attrs.frozen
 class SetAdministrator(OneAccount):
-    domains: tuple[str, ...] = body(list_of(DOMAIN, DOMAINS_MAX), "The domains that the account administers.", ())
-    everything: bool = body(BOOLEAN, "The account administers all domains and the server.", False)
+    domains: tuple[str, ...] = body(
+        list_of(DOMAIN, DOMAINS_MAX),
+        "The domains that the account administers.",
+        (),
+        role=ValueRole.CLAIMED_DOMAIN,
+        audit=AuditRule.VALUE_ONLY,
+    )
+    everything: bool = body(
+        BOOLEAN, "The account administers all domains and the server.", False, audit=AuditRule.NAME_ONLY
+    )
     AMONG = (RequiredMembers(("domains", "everything"), at_least_one=True, at_most_one=True),)
 
 
-@OPERATIONS.add("PUT", "/administrators/{email}", in_domain=False)
+@OPERATIONS.add("PUT", "/administrators/{email}", in_domain=False, also_recorded_as=("administrators set",))
 async def set_administrator(caller: AdministrationCaller, command: SetAdministrator) -> AdministratorRow:
     """Let an account administer some domains or everything, in place of its former rights."""
     row = await caller.find_account_to_open(command.email)
@@ -52,7 +60,7 @@ async def set_administrator(caller: AdministrationCaller, command: SetAdministra
     return AdministratorRow(row.address, domains)
 
 
-@OPERATIONS.add("DELETE", "/administrators/{email}", in_domain=False)
+@OPERATIONS.add("DELETE", "/administrators/{email}", in_domain=False, also_recorded_as=("administrators remove",))
 async def remove_administrator(caller: AdministrationCaller, command: OneAccount) -> None:
     """End the rights of an administrator at once. The account stays."""
     row = await caller.find_account(command.email)

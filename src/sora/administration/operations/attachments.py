@@ -42,7 +42,7 @@ class QueueAttachmentPart:
     after: int = body(integer(), "The next_after of the previous part.", 0)
 
 
-@OPERATIONS.add("POST", "/attachments", in_domain=False)
+@OPERATIONS.add("POST", "/attachments", in_domain=False, also_recorded_as=("extract",))
 async def queue_attachments(caller: AdministrationCaller, command: QueueAttachmentPart) -> QueuedAttachmentPart:
     """Have the attachments of some stored mail read again. Use `next_after` for the next part, until it is null."""
     return QueuedAttachmentPart(await caller.services.store.texts.queue_attachments(command.after))

@@ -6,6 +6,7 @@ from datetime import datetime
 
 import attrs
 
+from sora.administration.audit_details import find_same_actions
 from sora.administration.caller import AdministrationCaller
 from sora.administration.parameters import ADDRESS, DOMAIN, page_size
 from sora.rest.operation import OperationList, query
@@ -52,7 +53,11 @@ class AskAudit:
     who: str | None = query(
         text(1, 1_000), "Only events caused by this address, or by the API key or master of this name.", None
     )
-    action: str | None = query(text(1, 100), "Only events with this text in their action, such as `delete`.", None)
+    action: str | None = query(
+        text(1, 100),
+        "Only events with this text in their action, such as `delete`. A whole name also finds its synonyms.",
+        None,
+    )
     protocol: str | None = query(text(1, 20), "Only events by this protocol: `imap`, `pop3`, `http` or `admin`.", None)
     peer: str | None = query(text(1, 50), "Only events from this IP address.", None)
     since: datetime | None = query(DATE_TIME, "Only events from this time on.", None)
@@ -83,6 +88,7 @@ async def get_audit(caller: AdministrationCaller, command: AskAudit) -> Audit:
         hidden_accounts=list(caller.closed_accounts) or None,
         who=command.who or command.key,
         action=command.action,
+        same_actions=find_same_actions(caller.services.list_operations(), command.action) if command.action else (),
         protocol="http" if command.key else command.protocol,
         peer=command.peer,
         since=command.since,

@@ -101,7 +101,7 @@ class CachePurged:
     stats_after: CacheStats
 
 
-@OPERATIONS.add("POST", "/cache/purge", in_domain=False)
+@OPERATIONS.add("POST", "/cache/purge", in_domain=False, also_recorded_as=("cache purge",))
 async def purge_cache(caller: AdministrationCaller, command: NoParameters) -> CachePurged:
     """Empty the caches of this server."""
     before = _sum_stats(await caller.services.ask_processes(CACHE_PURGE, NoDetails()))

@@ -12,7 +12,7 @@ from sora.core.errors import NoSuchCertificate
 from sora.rest.json_values import make_answer
 from sora.rest.operation import NoParameters, OperationList, body, path
 from sora.rest.problem import InvalidValue, make_value_problem
-from sora.rest.value_kinds import text
+from sora.rest.value_kinds import AuditRule, text
 from sora.storage.interfaces.certificates import CertificateRow
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ def _parse_host(value: str) -> str:
 HOST: Final = text(
     3, 253, check=_parse_host, pattern=r"^(\*\.)?[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)+$", examples=["mail.example.org"]
 )
-PEM: Final = text(50, 60_000)
+PEM: Final = text(50, 60_000, audit=AuditRule.NAME_ONLY)
 
 
 @attrs.frozen
@@ -109,13 +109,13 @@ async def get_certificate(caller: AdministrationCaller, command: OneCertificate)
     return WholeCertificate(_make_certificate_answer(row), details.names, details.issuer, details.serial, pair.chain)
 
 
-@OPERATIONS.add("POST", "/certificates/{name}/renew", in_domain=False)
+@OPERATIONS.add("POST", "/certificates/{name}/renew", in_domain=False, also_recorded_as=("tls renew",))
 async def renew_certificate(caller: AdministrationCaller, command: OneCertificate) -> Certificate:
     """Renew a certificate within seconds, or as soon as the authority allows."""
     return _make_certificate_answer(await caller.services.store.certificates.request_renewal(command.name))
 
 
-@OPERATIONS.add("DELETE", "/certificates/{name}", in_domain=False)
+@OPERATIONS.add("DELETE", "/certificates/{name}", in_domain=False, also_recorded_as=("tls delete",))
 async def delete_certificate(caller: AdministrationCaller, command: OneCertificate) -> None:
     """Delete a certificate. For a configured host, a new one is ordered at once."""
     await caller.services.store.certificates.remove(command.name)
@@ -128,7 +128,7 @@ class ImportCertificate:
     key: str = body(PEM, "The private key, in PEM and not encrypted.")
 
 
-@OPERATIONS.add("PUT", "/certificates/{name}", in_domain=False, body_max=131_072)
+@OPERATIONS.add("PUT", "/certificates/{name}", in_domain=False, body_max=131_072, also_recorded_as=("tls import",))
 async def import_certificate(caller: AdministrationCaller, command: ImportCertificate) -> Certificate:
     """Upload a certificate for all nodes."""
     from sora.certificates import schedule

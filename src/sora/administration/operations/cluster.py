@@ -65,7 +65,7 @@ async def list_cluster_members(caller: AdministrationCaller, command: NoParamete
     return ClusterMembers(tuple(ClusterMember(**member) for member in members))
 
 
-@OPERATIONS.add("POST", "/cluster/leave", in_domain=False)
+@OPERATIONS.add("POST", "/cluster/leave", in_domain=False, also_recorded_as=("cluster leave",))
 async def leave_cluster(caller: AdministrationCaller, command: NoParameters) -> None:
     """Leave the cluster until the next restart. The node continues to serve clients."""
     await caller.services.ask_processes(CLUSTER_LEAVE, NoDetails())

@@ -21,7 +21,7 @@ from sora.core.process_requests import (
     ProcessRequest,
 )
 from sora.rest.operation import NoParameters, OperationList, RequiredMembers, body, query
-from sora.rest.value_kinds import RequestValueKind, integer, text
+from sora.rest.value_kinds import AuditRule, RequestValueKind, integer, text
 
 OPERATIONS = OperationList()
 
@@ -37,7 +37,7 @@ def _parse_protocol(value: Any) -> str:
 
 
 PROTOCOL = RequestValueKind({"type": "string", "enum": list(MAIL_PROTOCOLS)}, _parse_protocol)
-SESSION = text(1, 100)
+SESSION = text(1, 100, audit=AuditRule.VALUE)
 
 
 @attrs.frozen
@@ -179,7 +179,7 @@ class KickResult:
     connections: int
 
 
-@OPERATIONS.add("POST", "/connections/kick")
+@OPERATIONS.add("POST", "/connections/kick", also_recorded_as=("connections kick",))
 async def kick_connections(caller: AdministrationCaller, command: Kick) -> KickResult:
     """End connections: those of an account on all nodes, others in the cluster.
 

@@ -58,7 +58,13 @@ class AddCredential(AddAppPassword):
     AMONG = (RequiredMembers(("password", "password_hash"), at_most_one=True),)
 
 
-@OPERATIONS.add("POST", "/accounts/{email}/credentials", status=HTTPStatus.CREATED, secret=True)
+@OPERATIONS.add(
+    "POST",
+    "/accounts/{email}/credentials",
+    status=HTTPStatus.CREATED,
+    secret=True,
+    also_recorded_as=("credentials add",),
+)
 async def add_credential(caller: AdministrationCaller, command: AddCredential) -> NewPassword:
     """Add a password: a random one, unless it is given."""
     row = await caller.find_account_to_open(command.email)
@@ -77,7 +83,7 @@ class OneCredential(OneAccount):
     id: int = path(integer(1), "The number of the password in the list.")
 
 
-@OPERATIONS.add("DELETE", "/accounts/{email}/credentials/{id}")
+@OPERATIONS.add("DELETE", "/accounts/{email}/credentials/{id}", also_recorded_as=("credentials revoke",))
 async def revoke_credential(caller: AdministrationCaller, command: OneCredential) -> None:
     """Revoke a password. Its open connections continue."""
     row = await caller.find_account(command.email, personal=True)

@@ -65,7 +65,7 @@ class DescribePart:
     account: str | None = body(ADDRESS, "Only messages of this account.", None)
 
 
-@OPERATIONS.add("POST", "/describe", in_domain=False)
+@OPERATIONS.add("POST", "/describe", in_domain=False, also_recorded_as=("describe",))
 async def describe_bodies(caller: AdministrationCaller, command: DescribePart) -> DescribedPart:
     """Renew some descriptions made by an earlier version. Use `next_after` for the next part, until it is null."""
     from sora.mail.texts.description_renewal import DescriptionRenewer

@@ -8,11 +8,11 @@ import attrs
 from sora.administration.caller import AdministrationCaller
 from sora.administration.cells import list_domain_services
 from sora.administration.domains import check_alias, give_up_alias_domain, join_organisations
-from sora.administration.operations.quotas import OneDomain
+from sora.administration.operations.quotas import ClaimedDomain, OneDomain
 from sora.administration.parameters import DOMAIN
 from sora.core.errors import Impossible
 from sora.rest.operation import OperationList, body, path, query
-from sora.rest.value_kinds import BOOLEAN
+from sora.rest.value_kinds import BOOLEAN, ValueRole
 
 OPERATIONS = OperationList()
 
@@ -59,12 +59,14 @@ async def list_domain_links(caller: AdministrationCaller, command: ListDomainLin
 
 
 @attrs.frozen
-class LinkDomains(OneDomain):
-    other_domain: str = path(DOMAIN, "The other domain. One of the two may still be without addresses.")
+class LinkDomains(ClaimedDomain):
+    other_domain: str = path(
+        DOMAIN, "The other domain. One of the two may still be without addresses.", role=ValueRole.CLAIMED_DOMAIN
+    )
     widen_anyone: bool = query(BOOLEAN, "Let all linked domains read the mailboxes that are shared with anyone.", False)
 
 
-@OPERATIONS.add("PUT", "/domains/{domain}/links/{other_domain}", in_domain=False)
+@OPERATIONS.add("PUT", "/domains/{domain}/links/{other_domain}", in_domain=False, also_recorded_as=("domains link",))
 async def link_domains(caller: AdministrationCaller, command: LinkDomains) -> Organisation:
     """Make two domains, and those that are linked with them, one organisation.
 
@@ -81,7 +83,7 @@ class UnlinkedDomain:
     removed: tuple[str, ...]
 
 
-@OPERATIONS.add("DELETE", "/domains/{domain}/links", in_domain=False)
+@OPERATIONS.add("DELETE", "/domains/{domain}/links", in_domain=False, also_recorded_as=("domains unlink",))
 async def unlink_domain(caller: AdministrationCaller, command: OneDomain) -> UnlinkedDomain:
     """Separate a domain from its organisation, and remove all rights and memberships between them for good."""
     domains = caller.services.store.domains
@@ -90,12 +92,15 @@ async def unlink_domain(caller: AdministrationCaller, command: OneDomain) -> Unl
     return UnlinkedDomain(tuple(await domains.unlink_domain(command.domain)))
 
 
+_MAIN_DOMAIN_HELP = "The domain for whose addresses those of the domain in the path stand afterwards."
+
+
 @attrs.frozen
-class NameMainDomain(OneDomain):
-    main_domain: str = body(DOMAIN, "The domain for whose addresses those of the domain in the path stand afterwards.")
+class NameMainDomain(ClaimedDomain):
+    main_domain: str = body(DOMAIN, _MAIN_DOMAIN_HELP)
 
 
-@OPERATIONS.add("PUT", "/domains/{domain}/alias", in_domain=False)
+@OPERATIONS.add("PUT", "/domains/{domain}/alias", in_domain=False, also_recorded_as=("domains add-alias",))
 async def add_alias_domain(caller: AdministrationCaller, command: NameMainDomain) -> AliasDomain:
     """Make a domain without addresses an alias of another: for mail, for sending and for signing in."""
     await check_alias(caller, command.domain, command.main_domain, served_domain=command.main_domain)
@@ -103,14 +108,19 @@ async def add_alias_domain(caller: AdministrationCaller, command: NameMainDomain
     return AliasDomain(command.domain, command.main_domain)
 
 
-@OPERATIONS.add("DELETE", "/domains/{domain}/alias", in_domain=False)
+@OPERATIONS.add("DELETE", "/domains/{domain}/alias", in_domain=False, also_recorded_as=("domains remove-alias",))
 async def remove_alias_domain(caller: AdministrationCaller, command: OneDomain) -> None:
     """End an alias domain. Its addresses then take no mail and no sign-ins."""
     await give_up_alias_domain(caller.services.store, command.domain)
 
 
-@OPERATIONS.add("POST", "/domains/{domain}/rename", in_domain=False)
-async def rename_domain(caller: AdministrationCaller, command: NameMainDomain) -> AliasDomain:
+@attrs.frozen
+class RenameDomain(OneDomain):
+    main_domain: str = body(DOMAIN, _MAIN_DOMAIN_HELP, role=ValueRole.CLAIMED_DOMAIN)
+
+
+@OPERATIONS.add("POST", "/domains/{domain}/rename", in_domain=False, also_recorded_as=("domains rename",))
+async def rename_domain(caller: AdministrationCaller, command: RenameDomain) -> AliasDomain:
     """Give the accounts, groups and shared mailboxes of a domain to a new or linked one, whose alias it becomes."""
     await check_alias(caller, command.domain, command.main_domain, served_domain=command.domain)
     await caller.services.store.domains.rename_domain(command.domain, command.main_domain)

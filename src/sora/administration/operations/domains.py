@@ -20,7 +20,7 @@ class RetiredDomain:
     removed: tuple[str, ...]
 
 
-@OPERATIONS.add("DELETE", "/domains/{domain}", in_domain=False)
+@OPERATIONS.add("DELETE", "/domains/{domain}", in_domain=False, also_recorded_as=("domains remove",))
 async def retire_domain(caller: AdministrationCaller, command: OneDomain) -> RetiredDomain:
     """Remove what remains of a domain without accounts: its shared mailboxes, groups, links, aliases and rights.
 

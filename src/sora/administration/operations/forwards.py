@@ -23,7 +23,7 @@ from sora.mail.delivery.forward_review import ForwardReviewer
 from sora.mail.delivery.forwards import ForwardEditor, PermittedGroup
 from sora.rest.json_values import make_answer
 from sora.rest.operation import OperationList, body, path, query
-from sora.rest.value_kinds import BOOLEAN, nullable, text
+from sora.rest.value_kinds import BOOLEAN, ValueRole, nullable, text
 from sora.self_service.forward_targets import FORWARD_TARGETS
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
@@ -147,14 +147,14 @@ class ListForwards:
     search: str = query(text(0, 255), "Only forwards with this text in their own address.", "")
 
 
-@OPERATIONS.add("GET", "/forwards")
+@OPERATIONS.add("GET", "/forwards", is_routed=False)
 async def list_forwards(caller: AdministrationCaller, command: ListForwards) -> Forwards:
     """List forwards and lists by address."""
     page = await review_forwards(caller, command)
     return Forwards(tuple(make_answer(Forward, forward) for forward in page.forwards), page.next_after)
 
 
-@OPERATIONS.add("GET", "/forward-reviews")
+@OPERATIONS.add("GET", "/forward-reviews", is_routed=False)
 async def review_forwards(caller: AdministrationCaller, command: ListForwards) -> ReviewedForwards:
     """List forwards and lists by address, with the targets that get no mail."""
     domain = command.domain or caller.key.domain
@@ -177,7 +177,9 @@ async def get_forward(caller: AdministrationCaller, command: OneAccount) -> Chec
 
 @attrs.frozen
 class SetForward:
-    email: str = path(NEW_ADDRESS, "An address of an account, or the address of a list.")
+    email: str = path(
+        NEW_ADDRESS, "An address of an account, or the address of a list.", role=ValueRole.NEW_OR_EXISTING_ACCOUNT
+    )
     targets: tuple[str, ...] = body(FORWARD_TARGETS, "Addresses, and groups of the organisation as `$name@domain`.")
     keep_copy: bool | None = body(
         nullable(BOOLEAN), "Also keep messages. Null: as before; at first true for an account, false for a list.", None
@@ -205,7 +207,11 @@ async def _find_forwarding_account(caller: AdministrationCaller, email: str) -> 
     return account
 
 
-@OPERATIONS.add("PUT", "/forwards/{email}")
+@OPERATIONS.add(
+    "PUT",
+    "/forwards/{email}",
+    also_recorded_as=("forwards set", "forwards add: targets", "forwards remove: targets", "update profile: targets"),
+)
 async def set_forward(caller: AdministrationCaller, command: SetForward) -> CheckedForward:
     """Set where the mail for an address goes.
 
@@ -245,7 +251,7 @@ def _is_unowned_in(catch_all: str, target: ForwardTarget) -> bool:
     return not (target.is_account or target.is_group) and target.address.endswith(catch_all.removeprefix("*"))
 
 
-@OPERATIONS.add("DELETE", "/forwards/{email}")
+@OPERATIONS.add("DELETE", "/forwards/{email}", also_recorded_as=("forwards delete",))
 async def delete_forward(caller: AdministrationCaller, command: OneAccount) -> None:
     """End a forward.
 

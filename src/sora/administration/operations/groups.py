@@ -18,7 +18,7 @@ from sora.core.errors import AccountExists, Impossible
 from sora.core.rights import ALL_RIGHTS, Rights
 from sora.mail.mailbox.mailbox_rules import validate_mailbox_name
 from sora.rest.operation import OperationList, body, path, query
-from sora.rest.value_kinds import text, without_length
+from sora.rest.value_kinds import AuditRule, ValueRole, text, without_length
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME, GROUP_PREFIX
 
 OPERATIONS = OperationList()
@@ -35,6 +35,8 @@ GROUP_NAME = without_length(
         check=make_address_parser(_parse_group_name),
         pattern=ADDRESS_PATTERN.replace("^", "^\\$?", 1),
         examples=["$sales@example.org"],
+        role=ValueRole.GROUP,
+        audit=AuditRule.VALUE,
     )
 )
 
@@ -59,7 +61,7 @@ class ListGroups:
     domain: str | None = query(DOMAIN, "Only groups of this domain.", None)
 
 
-@OPERATIONS.add("GET", "/groups")
+@OPERATIONS.add("GET", "/groups", is_routed=False)
 async def list_groups(caller: AdministrationCaller, command: ListGroups) -> MemberGroups:
     """List groups with their members."""
     domain = command.domain or caller.key.domain
@@ -74,7 +76,7 @@ class GroupNames:
     groups: tuple[str, ...]
 
 
-@OPERATIONS.add("GET", "/domains/{domain}/groups")
+@OPERATIONS.add("GET", "/domains/{domain}/groups", is_routed=False)
 async def list_group_names(caller: AdministrationCaller, command: OneDomain) -> GroupNames:
     """List the names of a domain's groups."""
     names: set[str] = set()
@@ -93,8 +95,13 @@ async def _read_group(caller: AdministrationCaller, group: str) -> MemberGroup:
     return MemberGroup(group, members_by_group.get(group, ()))
 
 
-@OPERATIONS.add("PUT", "/groups/{group}", status=HTTPStatus.CREATED)
-async def create_group(caller: AdministrationCaller, command: OneGroup) -> MemberGroup:
+@attrs.frozen
+class CreateGroup:
+    group: str = path(GROUP_NAME, "The group.", role=ValueRole.GROUP | ValueRole.CLAIMS_DOMAIN)
+
+
+@OPERATIONS.add("PUT", "/groups/{group}", status=HTTPStatus.CREATED, also_recorded_as=("groups create",))
+async def create_group(caller: AdministrationCaller, command: CreateGroup) -> MemberGroup:
     """Create a group without members."""
     domain = command.group.rpartition("@")[2]
     if (main_domain := (await caller.services.store.domains.read_alias_domains()).get(domain)) is not None:
@@ -121,7 +128,7 @@ async def warn_of_next_sync(caller: AdministrationCaller, groups: Collection[str
             )
 
 
-@OPERATIONS.add("DELETE", "/groups/{group}")
+@OPERATIONS.add("DELETE", "/groups/{group}", also_recorded_as=("groups delete",))
 async def delete_group(caller: AdministrationCaller, command: OneGroup) -> None:
     """Delete a group and all its rights."""
     await warn_of_next_sync(caller, [command.group])
@@ -134,13 +141,19 @@ class OneMember(OneGroup):
     email: str = path(ADDRESS, "An account of the group's domain, or of a linked one.")
 
 
-@OPERATIONS.add("PUT", "/groups/{group}/members/{email}")
+@OPERATIONS.add(
+    "PUT",
+    "/groups/{group}/members/{email}",
+    also_recorded_as=("groups add", "create profile: joined_groups", "update profile: joined_groups"),
+)
 async def add_member(caller: AdministrationCaller, command: OneMember) -> MemberGroup:
     """Add an account to a group."""
     return await _change_membership(caller, command, member=True)
 
 
-@OPERATIONS.add("DELETE", "/groups/{group}/members/{email}")
+@OPERATIONS.add(
+    "DELETE", "/groups/{group}/members/{email}", also_recorded_as=("groups remove", "update profile: left_groups")
+)
 async def remove_member(caller: AdministrationCaller, command: OneMember) -> MemberGroup:
     """Remove an account from a group."""
     await warn_of_next_sync(caller, [command.group], command.email)
@@ -163,13 +176,13 @@ async def _change_membership(caller: AdministrationCaller, command: OneMember, *
 
 @attrs.frozen
 class CreateShared:
-    domain: str = path(DOMAIN, "The domain.")
+    domain: str = path(DOMAIN, "The domain.", role=ValueRole.CLAIMED_DOMAIN)
     name: str = body(NAME, "The name; `/` separates levels. Missing parents are created.")
     email: str | None = body(ADDRESS, "An account of the domain that gets rights in the mailbox.", None)
     rights: Rights = body(RIGHTS, "The rights of that account.", ALL_RIGHTS)
 
 
-@OPERATIONS.add("POST", "/domains/{domain}/mailboxes", status=HTTPStatus.CREATED)
+@OPERATIONS.add("POST", "/domains/{domain}/mailboxes", status=HTTPStatus.CREATED, also_recorded_as=("shared create",))
 async def create_shared_mailbox(caller: AdministrationCaller, command: CreateShared) -> Mailbox:
     """Create a mailbox of a domain. Without `email` nobody sees it until rights are granted.
 

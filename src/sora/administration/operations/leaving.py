@@ -13,7 +13,7 @@ from sora.administration.parameters import ADDRESS, OneAccount
 from sora.core.errors import Impossible
 from sora.core.rights import parse_rights
 from sora.rest.operation import OperationList, body
-from sora.rest.value_kinds import BOOLEAN, text
+from sora.rest.value_kinds import BOOLEAN, AuditRule, ValueRole, text
 from sora.self_service.vacation import SUBJECT_MAX, TEXT_MAX
 
 OPERATIONS = OperationList()
@@ -21,13 +21,19 @@ OPERATIONS = OperationList()
 
 @attrs.frozen
 class LeaveAccount(OneAccount):
-    successor: str | None = body(ADDRESS, "The account or list that gets new mail. The leaver keeps a copy.", None)
-    reply: str | None = body(text(1, TEXT_MAX), "The text of an automatic reply to new mail.", None)
-    reply_subject: str = body(text(0, SUBJECT_MAX), "The subject of that reply.", "")
+    successor: str | None = body(
+        ADDRESS, "The account or list that gets new mail. The leaver keeps a copy.", None, role=ValueRole.OTHER_ACCOUNT
+    )
+    reply: str | None = body(
+        text(1, TEXT_MAX), "The text of an automatic reply to new mail.", None, audit=AuditRule.NAME_ONLY
+    )
+    reply_subject: str = body(text(0, SUBJECT_MAX), "The subject of that reply.", "", audit=AuditRule.NAME_ONLY)
     refuse: bool = body(BOOLEAN, "Refuse new mail. The account and its mail stay.", False)
     pass_lists: bool = body(BOOLEAN, "The successor takes the leaver's places in lists.", False)
     open_folders: bool = body(BOOLEAN, "The successor may read all folders of the leaver.", False)
-    version: str | None = body(text(1, 100), "The profile's version. The call is refused if it is outdated.", None)
+    version: str | None = body(
+        text(1, 100), "The profile's version. The call is refused if it is outdated.", None, audit=AuditRule.NAME_ONLY
+    )
 
 
 def _refuse_contradictions(command: LeaveAccount) -> None:
@@ -56,7 +62,7 @@ def _make_reply_fields(command: LeaveAccount, profile: AccountProfile) -> dict[s
     return {"vacation_enabled": True, "vacation_starts_at": None, "vacation_ends_at": None, **texts}
 
 
-@OPERATIONS.add("POST", "/accounts/{email}/leave")
+@OPERATIONS.add("POST", "/accounts/{email}/leave", also_recorded_as=("accounts leave",))
 async def leave_account(caller: AdministrationCaller, command: LeaveAccount) -> AccountProfile:
     """Let a person leave: end app passwords, forwards and rights for good, and decide about new mail.
 

@@ -12,7 +12,7 @@ from sora.core.ids import AccountId, MailboxId
 from sora.core.rights import LETTERS, NO_RIGHTS, RIGHT_WORDS, Rights, RightsEdit, format_rights, parse_right_words
 from sora.rest.json_values import make_answer
 from sora.rest.operation import OperationList, body, path, query
-from sora.rest.value_kinds import BOOLEAN, text, without_length
+from sora.rest.value_kinds import BOOLEAN, AuditRule, text, without_length
 from sora.self_service.mailboxes import (
     MAILBOX_NAME,
     NewMailboxFields,
@@ -65,7 +65,12 @@ class CreateMailbox(NewMailboxFields):
     email: str = path(ADDRESS, "Any address of the account.")
 
 
-@OPERATIONS.add("POST", "/accounts/{email}/mailboxes", status=HTTPStatus.CREATED)
+@OPERATIONS.add(
+    "POST",
+    "/accounts/{email}/mailboxes",
+    status=HTTPStatus.CREATED,
+    also_recorded_as=("mailboxes create", "mailbox create"),
+)
 async def create_mailbox(caller: AdministrationCaller, command: CreateMailbox) -> Mailbox:
     """Create a mailbox."""
     row = await caller.find_account(command.email)
@@ -82,7 +87,9 @@ class RenameMailbox(OneMailbox):
     name: str = body(NAME, "The new name.")
 
 
-@OPERATIONS.add("POST", "/accounts/{email}/mailboxes/{mailbox}/rename")
+@OPERATIONS.add(
+    "POST", "/accounts/{email}/mailboxes/{mailbox}/rename", also_recorded_as=("mailboxes rename", "mailbox rename")
+)
 async def rename_mailbox(caller: AdministrationCaller, command: RenameMailbox) -> Mailbox:
     """Rename a mailbox with all mailboxes below it. INBOX stays, and its messages move."""
     row = await caller.find_account(command.email)
@@ -90,7 +97,11 @@ async def rename_mailbox(caller: AdministrationCaller, command: RenameMailbox) -
     return make_mailbox_answer(renamed)
 
 
-@OPERATIONS.add("DELETE", "/accounts/{email}/mailboxes/{mailbox}")
+@OPERATIONS.add(
+    "DELETE",
+    "/accounts/{email}/mailboxes/{mailbox}",
+    also_recorded_as=("mailboxes delete", "mailbox delete", "shared delete"),
+)
 async def delete_mailbox(caller: AdministrationCaller, command: OneMailbox) -> None:
     """Delete a mailbox with its messages."""
     row = await caller.find_account(command.email)
@@ -104,13 +115,21 @@ async def _find_subscriber(caller: AdministrationCaller, command: OneMailbox) ->
     return account
 
 
-@OPERATIONS.add("POST", "/accounts/{email}/mailboxes/{mailbox}/subscribe")
+@OPERATIONS.add(
+    "POST",
+    "/accounts/{email}/mailboxes/{mailbox}/subscribe",
+    also_recorded_as=("mailboxes subscribe", "mailbox subscribe"),
+)
 async def subscribe_mailbox(caller: AdministrationCaller, command: OneMailbox) -> None:
     """Subscribe to a mailbox: mail clients show it."""
     await caller.services.visible_mailboxes.subscribe(await _find_subscriber(caller, command), command.mailbox)
 
 
-@OPERATIONS.add("POST", "/accounts/{email}/mailboxes/{mailbox}/unsubscribe")
+@OPERATIONS.add(
+    "POST",
+    "/accounts/{email}/mailboxes/{mailbox}/unsubscribe",
+    also_recorded_as=("mailboxes unsubscribe", "mailbox unsubscribe"),
+)
 async def unsubscribe_mailbox(caller: AdministrationCaller, command: OneMailbox) -> None:
     """Unsubscribe from a mailbox: mail clients hide it."""
     await caller.services.visible_mailboxes.unsubscribe(await _find_subscriber(caller, command), command.mailbox)
@@ -125,6 +144,7 @@ IDENTIFIER = without_length(
         check=make_address_parser(parse_identifier),
         anyOf=[{"const": ANYONE}, {"pattern": ADDRESS_PATTERN}],
         examples=["bob@example.org", "$sales@example.org", ANYONE],
+        audit=AuditRule.VALUE,
     )
 )
 RIGHTS = text(
@@ -133,6 +153,7 @@ RIGHTS = text(
     check=parse_right_words,
     anyOf=[{"enum": list(RIGHT_WORDS)}, {"pattern": f"^{'?'.join(LETTERS)}?$"}],
     examples=["lrs"],
+    audit=AuditRule.VALUE,
 )
 
 
@@ -176,7 +197,11 @@ class Grant(OneMailbox):
     negative: bool = body(BOOLEAN, "Deny these rights, even if other entries grant them.", False)
 
 
-@OPERATIONS.add("PUT", "/accounts/{email}/mailboxes/{mailbox}/acl/{identifier}")
+@OPERATIONS.add(
+    "PUT",
+    "/accounts/{email}/mailboxes/{mailbox}/acl/{identifier}",
+    also_recorded_as=("acl grant", "grant acl", "update profile: shares"),
+)
 async def grant_rights(caller: AdministrationCaller, command: Grant) -> AccessList:
     """Set the rights of a user or group."""
     mailbox = await _find_mailbox_id(caller, command.email, command.mailbox)
@@ -193,7 +218,11 @@ class Revoke(OneMailbox):
     negative: bool = query(BOOLEAN, "Remove the entry that denies rights.", False)
 
 
-@OPERATIONS.add("DELETE", "/accounts/{email}/mailboxes/{mailbox}/acl/{identifier}")
+@OPERATIONS.add(
+    "DELETE",
+    "/accounts/{email}/mailboxes/{mailbox}/acl/{identifier}",
+    also_recorded_as=("acl revoke", "revoke acl", "update profile: shares"),
+)
 async def revoke_rights(caller: AdministrationCaller, command: Revoke) -> AccessList:
     """Remove a user or group from the access control list."""
     mailbox = await _find_mailbox_id(caller, command.email, command.mailbox)

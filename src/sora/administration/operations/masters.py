@@ -15,7 +15,7 @@ from sora.administration.parameters import DOMAIN
 from sora.auth import api_key
 from sora.auth.claims import MASTER_NAME_PATTERN
 from sora.rest.operation import NoParameters, OperationList, RequiredMembers, body, path, query
-from sora.rest.value_kinds import BOOLEAN, DATE_TIME, NETWORK, integer, list_of, text
+from sora.rest.value_kinds import BOOLEAN, DATE_TIME, NETWORK, AuditRule, ValueRole, integer, list_of, text
 from sora.self_service.passwords import PASSWORD, PROTOCOL, check_expiry
 from sora.storage.interfaces.api_keys import ApiKeyAccess, ApiKeyRow, NewApiKey
 from sora.storage.interfaces.masters import MasterRow, NewMaster, PastMasterUse
@@ -42,8 +42,15 @@ MASTER_NAME = text(
     64,
     check=_make_name_parser(MASTER_NAME_PATTERN),
     pattern=f"^{_ALPHANUMERIC}([A-Za-z0-9._-]{{0,62}}{_ALPHANUMERIC})?$",
+    audit=AuditRule.VALUE,
 )
-KEY_NAME = text(1, 64, check=_make_name_parser(api_key.KEY_NAME), pattern=f"^{_ALPHANUMERIC}[A-Za-z0-9._-]{{0,63}}$")
+KEY_NAME = text(
+    1,
+    64,
+    check=_make_name_parser(api_key.KEY_NAME),
+    pattern=f"^{_ALPHANUMERIC}[A-Za-z0-9._-]{{0,63}}$",
+    audit=AuditRule.VALUE,
+)
 
 
 @attrs.frozen
@@ -67,7 +74,10 @@ class AddMaster:
         list_of(NETWORK, 100), "The networks from which the master may sign in; none: all.", ()
     )
     domains: tuple[str, ...] = body(
-        list_of(DOMAIN, 1_000), "The domains whose accounts the master may open; none: all.", ()
+        list_of(DOMAIN, 1_000),
+        "The domains whose accounts the master may open; none: all.",
+        (),
+        role=ValueRole.CLAIMED_DOMAIN,
     )
     password: str | None = body(PASSWORD, "The password. Without one, a random password is set.", None)
     password_hash: str | None = body(HASH, "A hash from another mail server instead of the password.", None)
@@ -82,7 +92,9 @@ class MasterPassword:
     password: str | None
 
 
-@OPERATIONS.add("POST", "/masters", status=HTTPStatus.CREATED, in_domain=False, secret=True)
+@OPERATIONS.add(
+    "POST", "/masters", status=HTTPStatus.CREATED, in_domain=False, secret=True, also_recorded_as=("masters add",)
+)
 async def add_master(caller: AdministrationCaller, command: AddMaster) -> MasterPassword:
     """Create a master, with a random password unless one is given."""
     hashed_password, password = await choose_password(caller, command.password, command.password_hash)
@@ -103,7 +115,7 @@ class OneMaster:
     name: str = path(MASTER_NAME, "The master's name.")
 
 
-@OPERATIONS.add("DELETE", "/masters/{name}", in_domain=False)
+@OPERATIONS.add("DELETE", "/masters/{name}", in_domain=False, also_recorded_as=("masters remove",))
 async def remove_master(caller: AdministrationCaller, command: OneMaster) -> None:
     """Delete a master. Open connections continue."""
     await caller.services.store.masters.remove(command.name)
@@ -156,7 +168,7 @@ class KeyRights:
     """All domains among which an administrator on the admin page can choose; None: all."""
 
 
-@OPERATIONS.add("GET", "/api-keys/current")
+@OPERATIONS.add("GET", "/api-keys/current", is_routed=False)
 async def show_current_key(caller: AdministrationCaller, command: NoParameters) -> KeyRights:
     """Show what the key of this request permits."""
     return KeyRights(caller.key.name, caller.key.access, caller.key.domain, caller.domains)
@@ -166,7 +178,9 @@ async def show_current_key(caller: AdministrationCaller, command: NoParameters) 
 class CreateKey:
     name: str = body(KEY_NAME, "The name, by which the audit log calls the key.")
     read_only: bool = body(BOOLEAN, "The key can only read.", False)
-    domain: str | None = body(DOMAIN, "The key is for the accounts of this domain only.", None)
+    domain: str | None = body(
+        DOMAIN, "The key is for the accounts of this domain only.", None, role=ValueRole.CLAIMED_DOMAIN
+    )
     expires_at: datetime | None = body(DATE_TIME, "The time at which the key expires.", None)
 
 
@@ -178,7 +192,15 @@ class NewKey:
     key: str
 
 
-@OPERATIONS.add("POST", "/api-keys", status=HTTPStatus.CREATED, in_domain=False, secret=True)
+@OPERATIONS.add(
+    "POST",
+    "/api-keys",
+    status=HTTPStatus.CREATED,
+    in_domain=False,
+    secret=True,
+    is_routed=False,
+    also_recorded_as=("api-keys create",),
+)
 async def create_api_key(caller: AdministrationCaller, command: CreateKey) -> NewKey:
     """Create a random API key."""
     check_expiry(command.expires_at, caller.services.now())
@@ -200,7 +222,7 @@ class OneKey:
     name: str = path(KEY_NAME, "The key's name.")
 
 
-@OPERATIONS.add("DELETE", "/api-keys/{name}", in_domain=False)
+@OPERATIONS.add("DELETE", "/api-keys/{name}", in_domain=False, also_recorded_as=("api-keys revoke",))
 async def revoke_api_key(caller: AdministrationCaller, command: OneKey) -> None:
     """Revoke an API key at once. The record of its calls is kept."""
     await caller.services.store.api_keys.revoke(command.name)

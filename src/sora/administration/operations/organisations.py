@@ -15,7 +15,7 @@ from sora.core.errors import NoSuchAccount
 from sora.core.organisation_states import OrganisationState
 from sora.rest.json_values import make_answer
 from sora.rest.operation import OperationList, body, query
-from sora.rest.value_kinds import BOOLEAN, choice, integer, nullable, text
+from sora.rest.value_kinds import BOOLEAN, AuditRule, choice, integer, nullable, text
 from sora.storage.interfaces.domains import AccountCounts, OrganisationRow
 
 OPERATIONS = OperationList()
@@ -27,7 +27,9 @@ def _check_contact(contact: str) -> str:
     return contact.strip()
 
 
-_CONTACT: Final = text(0, 200, check=_check_contact, pattern="^[ -~]*$", examples=["billing@example.org"])
+_CONTACT: Final = text(
+    0, 200, check=_check_contact, pattern="^[ -~]*$", examples=["billing@example.org"], audit=AuditRule.VALUE
+)
 _LIMIT: Final = nullable(integer(0))
 
 
@@ -100,7 +102,7 @@ class SetOrganisation(OneDomain):
     same_owner: bool = body(BOOLEAN, "An organisation whose accounts are all purged keeps its keys and rules.", False)
 
 
-@OPERATIONS.add("PATCH", "/organisations/{domain}", in_domain=False)
+@OPERATIONS.add("PATCH", "/organisations/{domain}", in_domain=False, also_recorded_as=("organisations set",))
 async def set_organisation(caller: AdministrationCaller, command: SetOrganisation) -> CountedOrganisation:
     """Set the state and the limits of the organisation that has a domain. Other fields stay unchanged.
 

@@ -41,7 +41,7 @@ from sora.core.rights import NO_RIGHTS, Rights, RightsEdit
 from sora.mail.delivery.forwards import ForwardEditor, update_addresses
 from sora.rest.operation import OperationList, body, object_of, path
 from sora.rest.problem import InvalidValue, RequestProblem, make_value_problem
-from sora.rest.value_kinds import BOOLEAN, DATE_TIME, choice, list_of, nullable, text
+from sora.rest.value_kinds import BOOLEAN, DATE_TIME, AuditRule, ValueRole, choice, list_of, nullable, text
 from sora.self_service.forward_targets import FORWARD_TARGETS
 from sora.self_service.vacation import SUBJECT_MAX, TEXT_MAX, check_vacation
 from sora.storage.interfaces.accounts import AccountChangeScope, AccountRow, AccountStatus, describe_taken_address
@@ -64,7 +64,7 @@ SHARES_MAX: Final = 1_000
 BODY_MAX: Final = 1_048_576
 
 
-CHOSEN_PASSWORD: Final = text(PASSWORD_MIN, 72, format="password")
+CHOSEN_PASSWORD: Final = text(PASSWORD_MIN, 72, format="password", audit=AuditRule.NAME_ONLY)
 _RIGHTS_HELP: Final = "Letters of RFC 4314, or a word such as `read`; null: remove the entry."
 
 
@@ -77,7 +77,7 @@ class OwnShareChange:
 
 @attrs.frozen
 class ReceivedShareChange:
-    owner: str = body(ADDRESS, "Another account of the domain.")
+    owner: str = body(ADDRESS, "Another account of the domain.", role=ValueRole.UNLOCKED_ACCOUNT)
     mailbox: str = body(NAME, "A mailbox of that account.")
     rights: Rights | None = body(nullable(RIGHTS), _RIGHTS_HELP)
 
@@ -88,10 +88,14 @@ class ProfileFields:
 
     name: str | None = body(PERSON_NAME, "The person's name.", None)
     password: str | None = body(CHOSEN_PASSWORD, "The main password.", None)
-    aliases: tuple[str, ...] = body(list_of(NEW_ADDRESS, ALIASES_MAX), "Addresses to add.", ())
+    aliases: tuple[str, ...] = body(
+        list_of(NEW_ADDRESS, ALIASES_MAX), "Addresses to add.", (), role=ValueRole.NEW_ALIAS
+    )
     new_domain: bool = body(BOOLEAN, NEW_DOMAIN_HELP, False)
     storage: int | Same | None = body(QUOTA_LIMIT, "Bytes of all messages; null: no limit.", Same.AS_BEFORE)
-    joined_lists: tuple[str, ...] = body(list_of(ADDRESS, MEMBERSHIPS_MAX), "Lists that the account joins.", ())
+    joined_lists: tuple[str, ...] = body(
+        list_of(ADDRESS, MEMBERSHIPS_MAX), "Lists that the account joins.", (), role=ValueRole.UNLOCKED_ACCOUNT
+    )
     joined_groups: tuple[str, ...] = body(list_of(GROUP_NAME, MEMBERSHIPS_MAX), "Groups that the account joins.", ())
     received_shares: tuple[ReceivedShareChange, ...] = body(
         list_of(object_of(ReceivedShareChange), SHARES_MAX), "Its rights in mailboxes of other accounts.", ()
@@ -99,13 +103,13 @@ class ProfileFields:
 
     @property
     def owners(self) -> tuple[str, ...]:
-        """The accounts whose access control lists change, for `domain_limits`."""
+        """The accounts whose access control lists change."""
         return tuple(dict.fromkeys(share.owner for share in self.received_shares))
 
 
 @attrs.frozen
 class CreateProfile(ProfileFields):
-    email: str = body(NEW_ADDRESS, "The address.")
+    email: str = body(NEW_ADDRESS, "The address.", role=ValueRole.NEW_ACCOUNT)
 
 
 @attrs.frozen
@@ -113,7 +117,12 @@ class UpdateProfile(ProfileFields):
     """The changes. Everything that is not named stays as it is."""
 
     email: str = path(ADDRESS, "Any address of the account.")
-    version: str | None = body(text(1, 100), "The version that was read. The call is refused if it is outdated.", None)
+    version: str | None = body(
+        text(1, 100),
+        "The version that was read. The call is refused if it is outdated.",
+        None,
+        audit=AuditRule.NAME_ONLY,
+    )
     status: Usable | None = body(
         choice(Usable),
         "`suspended` refuses sign-ins; with `targets`, `left_lists` and `left_groups`, the person leaves.",
@@ -127,14 +136,20 @@ class UpdateProfile(ProfileFields):
     targets: tuple[str, ...] | None = body(FORWARD_TARGETS, "All targets of the forward; none: end it.", None)
     keep_copy: bool | None = body(BOOLEAN, "Also keep the messages that are forwarded.", None)
     vacation_enabled: bool | None = body(BOOLEAN, "Whether senders get the automatic reply.", None)
-    vacation_subject: str | None = body(text(0, SUBJECT_MAX), "The subject of the reply.", None)
-    vacation_text: str | None = body(text(0, TEXT_MAX), "The text of the reply, which also replaces its HTML.", None)
+    vacation_subject: str | None = body(
+        text(0, SUBJECT_MAX), "The subject of the reply.", None, audit=AuditRule.NAME_ONLY
+    )
+    vacation_text: str | None = body(
+        text(0, TEXT_MAX), "The text of the reply, which also replaces its HTML.", None, audit=AuditRule.NAME_ONLY
+    )
     vacation_starts_at: datetime | Same | None = body(nullable(DATE_TIME), "Null: at once.", Same.AS_BEFORE)
     vacation_ends_at: datetime | Same | None = body(nullable(DATE_TIME), "Null: never.", Same.AS_BEFORE)
     left_lists: tuple[str, ...] | None = body(
-        list_of(ADDRESS, MEMBERSHIPS_MAX), "Lists and forwards that it leaves.", None
+        list_of(ADDRESS, MEMBERSHIPS_MAX), "Lists and forwards that it leaves.", None, role=ValueRole.OTHER_ACCOUNT
     )
-    successor: str | None = body(ADDRESS, "The account that takes its place in `left_lists`.", None)
+    successor: str | None = body(
+        ADDRESS, "The account that takes its place in `left_lists`.", None, role=ValueRole.OTHER_ACCOUNT
+    )
     left_groups: tuple[str, ...] | None = body(list_of(GROUP_NAME, MEMBERSHIPS_MAX), "Groups that it leaves.", None)
     shares: tuple[OwnShareChange, ...] = body(
         list_of(object_of(OwnShareChange), SHARES_MAX), "The rights of others in its mailboxes.", ()
@@ -153,6 +168,15 @@ class UpdateProfile(ProfileFields):
     def is_leaving(self) -> bool:
         """Whether the call suspends the account and also settles its forward, its lists and its groups."""
         return self.status is Usable.SUSPENDED and None not in (self.targets, self.left_lists, self.left_groups)
+
+
+def _list_given_rights(command: CreateProfile | UpdateProfile) -> list[tuple[str, UpdateProfile]]:
+    """Return the rights that an account gets in the mailboxes of others, as changes of their profiles."""
+    shares: dict[str, list[OwnShareChange]] = {}
+    for one in command.received_shares:
+        change = OwnShareChange(identifier=command.email, mailbox=one.mailbox, rights=one.rights)
+        shares.setdefault(one.owner, []).append(change)
+    return [("update profile", UpdateProfile(email=owner, shares=tuple(given))) for owner, given in shares.items()]
 
 
 @attrs.frozen(kw_only=True)
@@ -476,7 +500,7 @@ class ProfileWriter:
 # ------------------------------------------------------------ the operations
 
 
-@OPERATIONS.add("POST", "/profiles", status=HTTPStatus.CREATED, body_max=BODY_MAX)
+@OPERATIONS.add("POST", "/profiles", status=HTTPStatus.CREATED, body_max=BODY_MAX, list_side_effects=_list_given_rights)
 async def create_profile(caller: AdministrationCaller, command: CreateProfile) -> AccountProfile:
     """Create an account with its name, quota, lists, groups and rights: all of it, or nothing."""
     plan = await _make_plan(caller, UpdateProfile(**attrs.asdict(command, recurse=False)), None)
@@ -493,7 +517,7 @@ def _check_version(values: ProfileValues, version: str | None) -> None:
         raise RequestProblem(HTTPStatus.CONFLICT, detail, code="Outdated")
 
 
-@OPERATIONS.add("PATCH", "/profiles/{email}", body_max=BODY_MAX)
+@OPERATIONS.add("PATCH", "/profiles/{email}", body_max=BODY_MAX, list_side_effects=_list_given_rights)
 async def update_profile(caller: AdministrationCaller, command: UpdateProfile) -> AccountProfile:
     """Change any settings of an account in one transaction: all of them, or none."""
     return await change_profile(caller, command)

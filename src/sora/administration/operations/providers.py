@@ -3,10 +3,10 @@
 import attrs
 
 from sora.administration.caller import AdministrationCaller
-from sora.administration.operations.quotas import OneDomain
+from sora.administration.operations.quotas import ClaimedDomain, OneDomain
 from sora.administration.parameters import DOMAIN, OneAccount
 from sora.rest.operation import OperationList, RequiredMembers, body
-from sora.rest.value_kinds import BOOLEAN, text
+from sora.rest.value_kinds import BOOLEAN, AuditRule, text
 from sora.storage.interfaces.single_sign_on import ProviderLink
 
 OPERATIONS = OperationList()
@@ -33,7 +33,7 @@ class ReleasedLinks:
     accounts: int
 
 
-@OPERATIONS.add("DELETE", "/accounts/{email}/provider-links")
+@OPERATIONS.add("DELETE", "/accounts/{email}/provider-links", also_recorded_as=("providers release",))
 async def release_account_links(caller: AdministrationCaller, command: OneAccount) -> ReleasedLinks:
     """Release the links with OpenID providers, and end the sign-ins. The next token links the account again."""
     account = await caller.find_account_to_open(command.email)
@@ -45,11 +45,11 @@ class ReleaseLinks:
     """The links to release: those that meet all these conditions."""
 
     domain: str | None = body(DOMAIN, "Only those of the accounts in this domain.", None)
-    issuer: str | None = body(text(1, 2_000), "Only those with this provider.", None)
+    issuer: str | None = body(text(1, 2_000), "Only those with this provider.", None, audit=AuditRule.VALUE)
     AMONG = (RequiredMembers(("domain", "issuer"), at_least_one=True),)
 
 
-@OPERATIONS.add("POST", "/provider-links/release", in_domain=False)
+@OPERATIONS.add("POST", "/provider-links/release", in_domain=False, also_recorded_as=("providers release",))
 async def release_provider_links(caller: AdministrationCaller, command: ReleaseLinks) -> ReleasedLinks:
     """Release the links of a domain or with a provider, in all cells, and end the sign-ins of their accounts."""
     cells, count = caller.services.cells, 0
@@ -74,12 +74,14 @@ async def get_main_password_rule(caller: AdministrationCaller, command: OneDomai
 
 
 @attrs.frozen
-class SetMainPasswordRule(OneDomain):
+class SetMainPasswordRule(ClaimedDomain):
     enabled: bool = body(BOOLEAN, "False: only single sign-on, tokens, certificates and app passwords open accounts.")
 
 
 # Not for a domain's administrator: the rule also binds those with more rights.
-@OPERATIONS.add("PUT", "/domains/{domain}/main-passwords", in_domain=False)
+@OPERATIONS.add(
+    "PUT", "/domains/{domain}/main-passwords", in_domain=False, also_recorded_as=("providers main-passwords",)
+)
 async def set_main_password_rule(caller: AdministrationCaller, command: SetMainPasswordRule) -> MainPasswordRule:
     """Turn main passwords off or on in a domain, also those of the user directory. Their sign-ins end."""
     cells = caller.services.cells

@@ -19,11 +19,13 @@ from sora.core.process_requests import (
     UserChoice,
 )
 from sora.rest.operation import NoParameters, OperationList, body, path, query
-from sora.rest.value_kinds import text
+from sora.rest.value_kinds import AuditRule, text
 
 OPERATIONS = OperationList()
 
-BACKEND = text(1, 300, pattern=r"^[^\s\u0000]+$", examples=["mail1.example.org", "mail1.example.org:143"])
+BACKEND = text(
+    1, 300, pattern=r"^[^\s\u0000]+$", examples=["mail1.example.org", "mail1.example.org:143"], audit=AuditRule.VALUE
+)
 
 
 @attrs.frozen
@@ -73,21 +75,21 @@ async def list_affinity(caller: AdministrationCaller, command: NoParameters) -> 
     return Homes(affinities, len(affinities))
 
 
-@OPERATIONS.add("GET", "/affinity", in_domain=False)
+@OPERATIONS.add("GET", "/affinity", in_domain=False, is_routed=False)
 async def get_affinity(caller: AdministrationCaller, command: OneUser) -> FoundHome:
     """Show the backend that an operator has assigned to a user."""
     backend = (await _read_assigned_backends(caller)).get(command.user)
     return FoundHome(command.user, backend is not None, backend)
 
 
-@OPERATIONS.add("POST", "/affinity", in_domain=False)
+@OPERATIONS.add("POST", "/affinity", in_domain=False, is_routed=False, also_recorded_as=("affinity set",))
 async def set_affinity(caller: AdministrationCaller, command: Settle) -> Home:
     """Assign a backend to a user, from the next connection on."""
     await caller.services.ask_processes(AFFINITY_SET, UserBinding(user=command.user, backend=command.backend))
     return Home(command.user, command.backend.lower())
 
 
-@OPERATIONS.add("DELETE", "/affinity", in_domain=False)
+@OPERATIONS.add("DELETE", "/affinity", in_domain=False, is_routed=False, also_recorded_as=("affinity delete",))
 async def delete_affinity(caller: AdministrationCaller, command: OneUser) -> None:
     """Remove the assigned backend of a user."""
     await caller.services.ask_processes(AFFINITY_DELETE, UserChoice(user=command.user))
@@ -136,21 +138,23 @@ class DrainResult:
     connections: int
 
 
-@OPERATIONS.add("POST", "/proxy/backends/{backend}/drain", in_domain=False)
+@OPERATIONS.add("POST", "/proxy/backends/{backend}/drain", in_domain=False, also_recorded_as=("backends drain",))
 async def drain_backend(caller: AdministrationCaller, command: OneBackend) -> DrainResult:
     """Send no new users to a backend. Existing connections stay."""
     await caller.services.ask_processes(BACKENDS_DRAIN, BackendChoice(backend=command.backend))
     return DrainResult(0)
 
 
-@OPERATIONS.add("POST", "/proxy/backends/{backend}/maintenance", in_domain=False)
+@OPERATIONS.add(
+    "POST", "/proxy/backends/{backend}/maintenance", in_domain=False, also_recorded_as=("backends maintenance",)
+)
 async def maintain_backend(caller: AdministrationCaller, command: OneBackend) -> DrainResult:
     """Send no new users to a backend, and move its users to others."""
     ended = await caller.services.ask_processes(BACKENDS_MAINTENANCE, BackendChoice(backend=command.backend))
     return DrainResult(sum(count or 0 for count in ended))
 
 
-@OPERATIONS.add("POST", "/proxy/backends/{backend}/undrain", in_domain=False)
+@OPERATIONS.add("POST", "/proxy/backends/{backend}/undrain", in_domain=False, also_recorded_as=("backends undrain",))
 async def undrain_backend(caller: AdministrationCaller, command: OneBackend) -> DrainResult:
     """Use a backend again."""
     await caller.services.ask_processes(BACKENDS_UNDRAIN, BackendChoice(backend=command.backend))

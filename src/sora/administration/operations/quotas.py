@@ -11,7 +11,7 @@ from sora.administration.caller import AdministrationCaller
 from sora.administration.parameters import DOMAIN, OneAccount
 from sora.core.quota import QuotaUsage
 from sora.rest.operation import OperationList, body, path
-from sora.rest.value_kinds import integer, nullable
+from sora.rest.value_kinds import ValueRole, integer, nullable
 
 OPERATIONS = OperationList()
 
@@ -38,7 +38,14 @@ class OneDomain:
 
 
 @attrs.frozen
-class LimitDomain(OneDomain):
+class ClaimedDomain(OneDomain):
+    """The base of commands that give a domain a setting, which must not fall to its former owner."""
+
+    domain: str = path(DOMAIN, "The domain.", role=ValueRole.CLAIMED_DOMAIN)
+
+
+@attrs.frozen
+class LimitDomain(ClaimedDomain):
     storage: int | Same | None = body(QUOTA_LIMIT, "Bytes of all messages; null: no limit.", Same.AS_BEFORE)
     messages: int | Same | None = body(QUOTA_LIMIT, "Number of messages; null: no limit.", Same.AS_BEFORE)
 
@@ -55,7 +62,17 @@ async def get_quota(caller: AdministrationCaller, command: OneAccount) -> QuotaU
     return await caller.services.store.quotas.read_account_usage(row.id)
 
 
-@OPERATIONS.add("PATCH", "/accounts/{email}/quota")
+@OPERATIONS.add(
+    "PATCH",
+    "/accounts/{email}/quota",
+    also_recorded_as=(
+        "quota set",
+        "set storage quota",
+        "accounts create: quota",
+        "accounts update: quota",
+        "update profile: storage",
+    ),
+)
 async def set_quota(caller: AdministrationCaller, command: LimitAccount) -> QuotaUsage:
     """Set limits. Others stay unchanged."""
     row, limits, quotas = (
@@ -77,7 +94,9 @@ async def set_storage_quota(caller: AdministrationCaller, command: SetStorageQuo
     return await set_quota(caller, LimitAccount(email=command.email, storage=command.storage_quota))
 
 
-@OPERATIONS.add("DELETE", "/accounts/{email}/quota")
+@OPERATIONS.add(
+    "DELETE", "/accounts/{email}/quota", also_recorded_as=("quota clear", "update profile: default_storage")
+)
 async def clear_quota(caller: AdministrationCaller, command: OneAccount) -> QuotaUsage:
     """Remove the quota, so that the configuration's quota applies."""
     return await caller.services.store.quotas.set_limits((await caller.find_account(command.email)).id, None)
@@ -90,7 +109,7 @@ async def get_domain_quota(caller: AdministrationCaller, command: OneDomain) -> 
 
 
 # The quota of a domain is set by administrators of all domains, not by its own.
-@OPERATIONS.add("PATCH", "/domains/{domain}/quota", in_domain=False)
+@OPERATIONS.add("PATCH", "/domains/{domain}/quota", in_domain=False, also_recorded_as=("quota set: domain",))
 async def set_domain_quota(caller: AdministrationCaller, command: LimitDomain) -> QuotaUsage:
     """Set limits. Others stay unchanged."""
     limits = _read_named_limits(command)
@@ -99,7 +118,7 @@ async def set_domain_quota(caller: AdministrationCaller, command: LimitDomain) -
     return await quotas.set_domain_limits(command.domain, attrs.evolve(usage.limits, **limits)) if limits else usage
 
 
-@OPERATIONS.add("DELETE", "/domains/{domain}/quota", in_domain=False)
+@OPERATIONS.add("DELETE", "/domains/{domain}/quota", in_domain=False, also_recorded_as=("quota clear: domain",))
 async def clear_domain_quota(caller: AdministrationCaller, command: OneDomain) -> QuotaUsage:
     """Remove the quota."""
     return await caller.services.store.quotas.set_domain_limits(command.domain, None)

@@ -10,7 +10,7 @@ from sora.administration.caller import AdministrationCaller
 from sora.administration.parameters import ADDRESS, PAGE_SIZE_DEFAULT, OneAccount
 from sora.mail.mailbox.recovery import MailRecovery
 from sora.rest.operation import OperationList, RequiredMembers, body, path, query
-from sora.rest.value_kinds import DATE_TIME, integer, text
+from sora.rest.value_kinds import DATE_TIME, AuditRule, integer, text
 from sora.self_service.recovery import (
     ChooseDeleted,
     ChooseDeletedMailbox,
@@ -72,7 +72,9 @@ class RestoreMessages(ChooseDeleted):
     AMONG = (RequiredMembers(("ids", "mailbox", "since", "until", "at"), at_least_one=True),)
 
 
-@OPERATIONS.add("POST", "/accounts/{email}/messages/restore", body_max=1_048_576)
+@OPERATIONS.add(
+    "POST", "/accounts/{email}/messages/restore", body_max=1_048_576, also_recorded_as=("messages restore",)
+)
 async def restore_messages(caller: AdministrationCaller, command: RestoreMessages) -> RestoredMessageCount:
     """Restore deleted messages. The call can be repeated."""
     row = await caller.find_account(command.email)
@@ -100,7 +102,9 @@ class RestoreMailbox(ChooseDeletedMailbox):
     email: str = path(ADDRESS, "Any address of the account.")
 
 
-@OPERATIONS.add("POST", "/accounts/{email}/deleted-mailboxes/restore")
+@OPERATIONS.add(
+    "POST", "/accounts/{email}/deleted-mailboxes/restore", also_recorded_as=("mailboxes restore", "mailbox restore")
+)
 async def restore_mailbox(caller: AdministrationCaller, command: RestoreMailbox) -> RestoredTree:
     """Restore a deleted mailbox with its messages and subfolders."""
     row = await caller.find_account(command.email)
@@ -119,7 +123,7 @@ class Hold:
 
 @attrs.frozen
 class SetHold(OneAccount):
-    reason: str = body(text(1, 1_000), "The reason, which others see who look at the account.")
+    reason: str = body(text(1, 1_000), "The reason, which others see who look at the account.", audit=AuditRule.VALUE)
 
 
 # Administrators of a single domain must not learn which accounts are on hold.
@@ -130,7 +134,7 @@ async def get_hold(caller: AdministrationCaller, command: OneAccount) -> Hold:
     return Hold(row.held_since, row.held_for)
 
 
-@OPERATIONS.add("PUT", "/accounts/{email}/hold", in_domain=False)
+@OPERATIONS.add("PUT", "/accounts/{email}/hold", in_domain=False, also_recorded_as=("accounts hold",))
 async def set_hold(caller: AdministrationCaller, command: SetHold) -> Hold:
     """Put an account on hold: nothing of it is deleted for good."""
     row = await caller.find_account(command.email)
@@ -138,7 +142,7 @@ async def set_hold(caller: AdministrationCaller, command: SetHold) -> Hold:
     return await get_hold(caller, OneAccount(email=command.email))
 
 
-@OPERATIONS.add("DELETE", "/accounts/{email}/hold", in_domain=False)
+@OPERATIONS.add("DELETE", "/accounts/{email}/hold", in_domain=False, also_recorded_as=("accounts unhold",))
 async def end_hold(caller: AdministrationCaller, command: OneAccount) -> None:
     """End a hold. Data whose grace period has ended is removed at the next clean-up."""
     row = await caller.find_account(command.email)

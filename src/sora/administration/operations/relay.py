@@ -93,7 +93,7 @@ async def get_queued_content(caller: AdministrationCaller, command: OneMessage) 
     return row.join_content(body)
 
 
-@OPERATIONS.add("POST", "/relay/queue/{id}/retry", in_domain=False)
+@OPERATIONS.add("POST", "/relay/queue/{id}/retry", in_domain=False, also_recorded_as=("relay retry: ids",))
 async def retry_queued(caller: AdministrationCaller, command: OneMessage) -> WaitingMessage:
     """Send a message now, and reset its number of attempts."""
     await _find_queued(caller, command)
@@ -109,13 +109,13 @@ class RetryCount:
     messages: int
 
 
-@OPERATIONS.add("POST", "/relay/retry", in_domain=False)
+@OPERATIONS.add("POST", "/relay/retry", in_domain=False, also_recorded_as=("relay retry: every",))
 async def retry_failed(caller: AdministrationCaller, command: NoParameters) -> RetryCount:
     """Retry all messages that were given up."""
     return RetryCount(await caller.services.store.outbox.retry(None))
 
 
-@OPERATIONS.add("DELETE", "/relay/queue/{id}", in_domain=False)
+@OPERATIONS.add("DELETE", "/relay/queue/{id}", in_domain=False, also_recorded_as=("relay delete",))
 async def delete_queued(caller: AdministrationCaller, command: OneMessage) -> None:
     """Delete a queued message without informing its sender."""
     await _find_queued(caller, command)

@@ -61,28 +61,28 @@ class PutScript(OneScript):
     script: bytes = raw_body(MEDIA_TYPE, "The text of the script.")
 
 
-@OPERATIONS.add("PUT", "/accounts/{email}/scripts/{name}", body_max=SCRIPT_BODY_MAX)
+@OPERATIONS.add("PUT", "/accounts/{email}/scripts/{name}", body_max=SCRIPT_BODY_MAX, also_recorded_as=("sieve put",))
 async def put_script(caller: AdministrationCaller, command: PutScript) -> CheckedScript:
     """Check and store a script. Errors have line and column."""
     row = await caller.find_account(command.email, personal=True)
     return await store_script(caller.services.scripts, row.id, command.name, command.script, activate=command.activate)
 
 
-@OPERATIONS.add("DELETE", "/accounts/{email}/scripts/{name}")
+@OPERATIONS.add("DELETE", "/accounts/{email}/scripts/{name}", also_recorded_as=("sieve delete",))
 async def delete_script(caller: AdministrationCaller, command: OneScript) -> None:
     """Delete a script that is not active."""
     row = await caller.find_account(command.email)
     await caller.services.scripts.delete(row.id, command.name)
 
 
-@OPERATIONS.add("POST", "/accounts/{email}/scripts/{name}/activate")
+@OPERATIONS.add("POST", "/accounts/{email}/scripts/{name}/activate", also_recorded_as=("sieve activate",))
 async def activate_script(caller: AdministrationCaller, command: OneScript) -> None:
     """Activate a script in place of the active one."""
     row = await caller.find_account(command.email, personal=True)
     await caller.services.scripts.activate(row.id, command.name)
 
 
-@OPERATIONS.add("DELETE", "/accounts/{email}/active-script")
+@OPERATIONS.add("DELETE", "/accounts/{email}/active-script", also_recorded_as=("sieve deactivate",))
 async def deactivate_scripts(caller: AdministrationCaller, command: OneAccount) -> None:
     """Deactivate the active script."""
     row = await caller.find_account(command.email)

@@ -5,7 +5,7 @@ from datetime import datetime
 import attrs
 
 from sora.administration.caller import AdministrationCaller
-from sora.administration.operations.quotas import OneDomain
+from sora.administration.operations.quotas import ClaimedDomain, OneDomain
 from sora.administration.parameters import OneAccount
 from sora.rest.operation import OperationList, body
 from sora.rest.value_kinds import BOOLEAN
@@ -47,7 +47,7 @@ async def list_second_factors(caller: AdministrationCaller, command: OneAccount)
     return AccountFactors(factors, len(rows) - len(factors), is_required)
 
 
-@OPERATIONS.add("DELETE", "/accounts/{email}/second-factors")
+@OPERATIONS.add("DELETE", "/accounts/{email}/second-factors", also_recorded_as=("second-factor reset",))
 async def reset_second_factors(caller: AdministrationCaller, command: OneAccount) -> None:
     """Remove all second factors and recovery codes, and end all sign-ins. App passwords stay."""
     account = await caller.find_account_to_open(command.email)
@@ -69,11 +69,11 @@ async def get_factor_requirement(caller: AdministrationCaller, command: OneDomai
 
 
 @attrs.frozen
-class RequireFactor(OneDomain):
+class RequireFactor(ClaimedDomain):
     required: bool = body(BOOLEAN, "Whether each account of the domain must have a second factor.")
 
 
-@OPERATIONS.add("PUT", "/domains/{domain}/second-factor")
+@OPERATIONS.add("PUT", "/domains/{domain}/second-factor", also_recorded_as=("second-factor require",))
 async def set_factor_requirement(caller: AdministrationCaller, command: RequireFactor) -> FactorRequirement:
     """Require a second factor in a domain, or stop doing so. Main passwords then open only the pages."""
     cells = caller.services.cells

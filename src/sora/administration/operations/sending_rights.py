@@ -13,7 +13,7 @@ from sora.administration.teams import (
 )
 from sora.core.limits import ACL_ENTRIES_MAX
 from sora.rest.operation import OperationList, path
-from sora.rest.value_kinds import list_of, text, without_length
+from sora.rest.value_kinds import AuditRule, list_of, text, without_length
 from sora.storage.interfaces.grants import ANYONE, parse_identifier
 
 OPERATIONS = OperationList()
@@ -34,6 +34,7 @@ SENDER: Final = without_length(
         check=parse_sender,
         pattern=ADDRESS_PATTERN.replace("^", "^\\$?", 1),
         examples=["bob@example.org", "$sales@example.org"],
+        audit=AuditRule.VALUE,
     )
 )
 SENDERS: Final = list_of(SENDER, ACL_ENTRIES_MAX)
@@ -72,7 +73,9 @@ class OneSender(OneAccount):
     identifier: str = path(SENDER, "An account or a group of the same organisation.")
 
 
-@OPERATIONS.add("PUT", "/accounts/{email}/senders/{identifier}")
+@OPERATIONS.add(
+    "PUT", "/accounts/{email}/senders/{identifier}", also_recorded_as=("send-as grant", "update profile: added_senders")
+)
 async def grant_sending(caller: AdministrationCaller, command: OneSender) -> PermittedSenders:
     """Let a person or a group send from all addresses of an account. They get none of its mail."""
     row = await find_owner(caller, command.email)
@@ -81,7 +84,11 @@ async def grant_sending(caller: AdministrationCaller, command: OneSender) -> Per
     return await list_senders(caller, command)
 
 
-@OPERATIONS.add("DELETE", "/accounts/{email}/senders/{identifier}")
+@OPERATIONS.add(
+    "DELETE",
+    "/accounts/{email}/senders/{identifier}",
+    also_recorded_as=("send-as revoke", "update profile: removed_senders"),
+)
 async def revoke_sending(caller: AdministrationCaller, command: OneSender) -> PermittedSenders:
     """End the right to send as an account. Scheduled mail in its name is not sent either."""
     row = await caller.find_account(command.email)

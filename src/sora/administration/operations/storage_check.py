@@ -9,7 +9,7 @@ from sora.administration.caller import AdministrationCaller
 from sora.administration.parameters import ADDRESS
 from sora.core.errors import Impossible, NoSuchMessage
 from sora.rest.operation import OperationList, body, path, query
-from sora.rest.value_kinds import BOOLEAN, text
+from sora.rest.value_kinds import BOOLEAN, AuditRule, text
 from sora.storage.interfaces.checks import CheckFinding, KeptBodyRow
 
 if TYPE_CHECKING:
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 OPERATIONS = OperationList()
 
-AFTER = text(0, 2_000)
+AFTER = text(0, 2_000, audit=AuditRule.VALUE)
 HASH = text(64, 64, check=bytes.fromhex, pattern="^[0-9a-fA-F]{64}$")
 
 
@@ -102,7 +102,7 @@ async def check_storage(caller: AdministrationCaller, command: CheckPart) -> Che
     return await _finish_part(caller, check, [(finding, False) for finding in findings], position)
 
 
-@OPERATIONS.add("POST", "/check", in_domain=False)
+@OPERATIONS.add("POST", "/check", in_domain=False, also_recorded_as=("check",))
 async def repair_storage(caller: AdministrationCaller, command: RepairPart) -> CheckedPart:
     """Check one part, and repair what can be repaired."""
     check = make_storage_check(caller, contents=command.contents)

@@ -4,6 +4,7 @@ import json
 from functools import lru_cache
 from typing import Final
 
+from sora.administration.audit_details import require_audit_rules
 from sora.administration.caller import AdministrationCaller
 from sora.administration.operations import (
     account_tables,
@@ -95,6 +96,7 @@ OPERATIONS: Final = OperationList(
         *organisations.OPERATIONS,
     )
 )
+require_audit_rules(OPERATIONS)
 
 
 @OPERATIONS.add("GET", "/openapi.json")

@@ -18,7 +18,7 @@ from sora.administration.teams import (
 )
 from sora.core.account_states import AccountState
 from sora.rest.operation import OperationList, body, query
-from sora.rest.value_kinds import BOOLEAN, text
+from sora.rest.value_kinds import BOOLEAN, AuditRule, ValueRole, text
 
 OPERATIONS = OperationList()
 
@@ -62,7 +62,7 @@ class ListTeams:
     domain: str | None = query(DOMAIN, "Only teams of this domain.", None)
 
 
-@OPERATIONS.add("GET", "/teams")
+@OPERATIONS.add("GET", "/teams", is_routed=False)
 async def list_teams(caller: AdministrationCaller, command: ListTeams) -> TeamSummaries:
     """List team mailboxes by address, with their members."""
     domain, teams = command.domain or caller.key.domain, []
@@ -94,9 +94,9 @@ async def get_team(caller: AdministrationCaller, command: OneAccount) -> TeamMai
 
 @attrs.frozen
 class CreateTeam:
-    email: str = body(NEW_ADDRESS, "The team's address.")
+    email: str = body(NEW_ADDRESS, "The team's address.", role=ValueRole.NEW_OR_EXISTING_ACCOUNT)
     members: tuple[str, ...] = body(SENDERS, "Accounts and groups of the same organisation.", ())
-    name: str | None = body(PERSON_NAME, "The name that recipients see.", None)
+    name: str | None = body(PERSON_NAME, "The name that recipients see.", None, audit=AuditRule.VALUE)
     existing: bool = body(
         BOOLEAN,
         "Turn the account with this address into the team. The members get its mail, and its sign-ins end.",
@@ -104,7 +104,7 @@ class CreateTeam:
     )
 
 
-@OPERATIONS.add("POST", "/teams", status=HTTPStatus.CREATED, body_max=BODY_MAX)
+@OPERATIONS.add("POST", "/teams", status=HTTPStatus.CREATED, body_max=BODY_MAX, also_recorded_as=("teams create",))
 async def create_team(caller: AdministrationCaller, command: CreateTeam) -> TeamMailbox:
     """Create a team mailbox with its members, or turn an account into one: all of it, or nothing."""
     await form_team(caller, command.email, command.members, name=command.name, existing=command.existing)
@@ -117,14 +117,24 @@ class UpdateTeam(OneAccount):
     removed_members: tuple[str, ...] = body(SENDERS, "Members that lose both.", ())
 
 
-@OPERATIONS.add("PATCH", "/teams/{email}", body_max=BODY_MAX)
+@OPERATIONS.add(
+    "PATCH",
+    "/teams/{email}",
+    body_max=BODY_MAX,
+    also_recorded_as=(
+        "teams add: members",
+        "teams remove: members",
+        "update profile: added_members",
+        "update profile: removed_members",
+    ),
+)
 async def update_team(caller: AdministrationCaller, command: UpdateTeam) -> TeamMailbox:
     """Add and remove members of a team mailbox: all of them, or none."""
     await change_members(caller, command.email, command.added_members, command.removed_members)
     return await get_team(caller, command)
 
 
-@OPERATIONS.add("DELETE", "/teams/{email}")
+@OPERATIONS.add("DELETE", "/teams/{email}", also_recorded_as=("teams dissolve",))
 async def dissolve_team(caller: AdministrationCaller, command: OneAccount) -> None:
     """Remove all members of a team mailbox, and make it a suspended account of a person. Its mail stays."""
     await end_team(caller, command.email)

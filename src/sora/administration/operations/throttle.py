@@ -63,7 +63,7 @@ class ThrottleSelection:
         return filters
 
 
-@OPERATIONS.add("GET", "/throttle", in_domain=False)
+@OPERATIONS.add("GET", "/throttle", in_domain=False, is_routed=False)
 async def list_throttled(caller: AdministrationCaller, command: ThrottleSelection) -> ThrottleListing:
     """List the names and networks that this server delays or blocks.
 
@@ -73,7 +73,7 @@ async def list_throttled(caller: AdministrationCaller, command: ThrottleSelectio
     return ThrottleListing(tuple(ThrottledParty(**party) for party in parties))
 
 
-@OPERATIONS.add("DELETE", "/throttle", in_domain=False)
+@OPERATIONS.add("DELETE", "/throttle", in_domain=False, is_routed=False, also_recorded_as=("throttle clear",))
 async def forgive(caller: AdministrationCaller, command: ThrottleSelection) -> None:
     """Clear failed sign-ins and blocks on this server."""
     await caller.services.ask_processes(THROTTLE_CLEAR, command.to_filters())

@@ -18,7 +18,7 @@ from sora.mail.address_directory import read_holder
 from sora.rest.json_values import make_answer
 from sora.rest.operation import OperationList, query
 from sora.rest.problem import RequestProblem
-from sora.rest.value_kinds import DATE_TIME, integer, text
+from sora.rest.value_kinds import DATE_TIME, ValueRole, integer, text
 from sora.storage.interfaces.deliveries import (
     NO_ACCOUNT,
     Delivery,
@@ -146,7 +146,10 @@ class TraceMessage:
     )
     message_id: str | None = query(MESSAGE_ID, "The Message-ID.", None)
     recipient: str | None = query(
-        ADDRESS, "Any address of the receiving account, a mistyped address, or one of another server.", None
+        ADDRESS,
+        "Any address of the receiving account, a mistyped address, or one of another server.",
+        None,
+        role=ValueRole.ACCOUNT | ValueRole.MAY_BE_FREE,
     )
     sender: str | None = query(
         text(1, 1_000), "The address in From or the envelope sender, or the domain of either.", None
@@ -216,7 +219,7 @@ class FindWaiting:
     limit: int = page_size()
 
 
-@OPERATIONS.add("GET", "/messages/waiting")
+@OPERATIONS.add("GET", "/messages/waiting", is_routed=False)
 async def list_waiting_messages(caller: AdministrationCaller, command: FindWaiting) -> WaitingMessages:
     """Search the outgoing queue. A key for a domain finds only what accounts of that domain send or forward."""
     if not (command.sender or command.to):

@@ -100,7 +100,7 @@ class RetriedUploads:
     retried: int
 
 
-@OPERATIONS.add("POST", "/uploader/retry", in_domain=False, body_max=1_048_576)
+@OPERATIONS.add("POST", "/uploader/retry", in_domain=False, body_max=1_048_576, also_recorded_as=("uploader retry",))
 async def retry_uploads(caller: AdministrationCaller, command: RetryUploads) -> RetriedUploads:
     """Retry failed uploads within seconds."""
     ids = None if command.ids is None else [BodyId(id) for id in command.ids]
@@ -122,7 +122,7 @@ class ResolvedUploads:
     retried: int
 
 
-@OPERATIONS.add("POST", "/uploader/resolve", in_domain=False)
+@OPERATIONS.add("POST", "/uploader/resolve", in_domain=False, also_recorded_as=("uploader resolve",))
 async def resolve_uploads(caller: AdministrationCaller, command: ResolveUploads) -> ResolvedUploads:
     """Check whether failed uploads have arrived after all, and retry the others now.
 

@@ -9,7 +9,7 @@ from sora.administration.cells import count_all_accounts, list_all_accounts
 from sora.administration.parameters import ADDRESS, DOMAIN, page_size
 from sora.core.errors import NoSuchAccount
 from sora.rest.operation import OperationList, path, query
-from sora.rest.value_kinds import integer, text
+from sora.rest.value_kinds import ValueRole, integer, text
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus
 
 OPERATIONS = OperationList()
@@ -90,7 +90,7 @@ class ListDomainAccounts:
     limit: int = page_size()
 
 
-@OPERATIONS.add("GET", "/domains/{domain}/accounts", shows_summary=True)
+@OPERATIONS.add("GET", "/domains/{domain}/accounts", shows_summary=True, is_routed=False)
 async def list_domain_accounts(caller: AdministrationCaller, command: ListDomainAccounts) -> DomainAccounts:
     """List the accounts of a domain with their usage."""
     page = await _read_page(caller, command.after, command.limit, command.domain)
@@ -110,7 +110,7 @@ class Existence:
 
 @attrs.frozen
 class OneAddress:
-    email: str = path(ADDRESS, "Any address.")
+    email: str = path(ADDRESS, "Any address.", role=ValueRole.ADDRESS_ITSELF)
 
 
 @OPERATIONS.add("GET", "/accounts/{email}/exists", shows_summary=True)

@@ -80,7 +80,7 @@ class HttpApiServers:
                     server, None if sockets is None else sockets[server.name]
                 )
 
-    async def run_operation(self, request: RequestMessage) -> OperationOutcome | None:
+    async def run_operation(self, request: RequestMessage) -> OperationOutcome | int | None:
         """Run an operation for `sora-admin` (see `OperationRequests`). Raises `SoraError` and `ValueError`."""
         if self._operation_requests is None:
             self._operation_requests = OperationRequests(self._make_services(find_hostname(self._configuration)))

@@ -20,6 +20,7 @@ from sora.administration.caller import (
 from sora.app.wiring.forwards import make_forward_rules
 from sora.auth.new_password import make_hasher
 from sora.config.model import Configuration
+from sora.rest.operation import OperationList
 from sora.storage.interfaces.api_keys import ApiKey, ApiKeyAccess
 
 if TYPE_CHECKING:
@@ -94,6 +95,7 @@ def make_api_services(
         directories=[directory for directory in directories if directory is not None],
         list_certificate_files=partial(_list_certificate_files, configuration),
         load_backup_setup=partial(_make_backup_setup, configuration, reactor),
+        list_operations=_list_operations,
         sealed=bool(configuration.storage.sealing.keys),
         forward_rules=make_forward_rules(configuration),
         hashing=make_hasher(configuration.auth),
@@ -109,6 +111,12 @@ def make_api_services(
         autoconfig=configuration.autoconfig,
         make_host_records=partial(_make_host_records, configuration),
     )
+
+
+def _list_operations() -> OperationList:
+    from sora.administration.operations.table import OPERATIONS
+
+    return OPERATIONS
 
 
 def _list_certificate_files(configuration: Configuration) -> list[Path]:

@@ -1,7 +1,8 @@
-"""Handles calls of the administration API: authenticates, routes, parses, records, runs and answers them."""
+"""Handles calls of the administration API: finds their caller and their operation, and answers them."""
 
 import hmac
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from http import HTTPStatus
 from typing import Any, Final, Protocol
 from urllib.parse import quote
@@ -13,11 +14,9 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from sora import aio
-from sora.administration.audit_details import describe_given_rights, describe_parameters
 from sora.administration.caller import AdministrationCaller, ApiServices
-from sora.administration.cell_routing import route_caller
-from sora.administration.domain_limits import admit_call
 from sora.administration.parameters import NOTICE_HEADER
+from sora.administration.runner import PreparedCall, prepare_call, run_call
 from sora.auth.api_key import EXAMPLE_KEY_WARNING, hash_key, is_example_key
 from sora.auth.networks import parse_ip
 from sora.core.errors import AuthenticationFailed, SoraError
@@ -26,17 +25,12 @@ from sora.rest.problem import RequestProblem
 from sora.rest.routes import OperationRoutes
 from sora.servers.http.exchange import HttpAnswer, HttpRequestData
 from sora.servers.http.idempotency import find_repeatable, make_call_record, run_recorded
-from sora.servers.http.operation_runner import make_error_answer, parse_call, run_operation
+from sora.servers.http.operation_runner import answer_operation, make_error_answer, parse_call
 from sora.storage.interfaces.administrators import AdministratorRow
-from sora.storage.interfaces.api_keys import ApiCall, ApiKey, ApiKeyAccess, ApiKeyStore, RepeatableCall
-from sora.storage.interfaces.audit_trail import AuditEvent
+from sora.storage.interfaces.api_keys import ApiCall, ApiKey, ApiKeyAccess, ApiKeyStore
 
 MESSAGE_EXTRA_MAX: Final = 1_048_576
 """Bytes that a request may have in addition to the message that it contains."""
-ACCOUNT_FIELDS: Final = ("email", "user_email", "owner")
-"""The names of parameters that identify the account of an operation, for the audit log."""
-
-
 CONFIGURED_KEY_NAME: Final = "(configured)"
 """The name of the key from the configuration in the audit log."""
 WRONG_KEY_DELAY: Final = 0.25
@@ -181,13 +175,13 @@ class ApiCallHandler:
                     HTTPStatus.NO_CONTENT, headers=[(b"allow", self._routes.list_methods(path).encode())]
                 )
             else:
-                _check_permission(key, operation)
-                command = parse_call(operation, request, values, self._find_body_max(operation))
-                caller = await route_caller(caller, operation, command)
-                if operation.changes:
-                    repeatable = find_repeatable(request, secret)
-                    return await self._run_recorded(call, repeatable, operation, caller, command)
-                answer = await self._run_admitted(operation, caller, command)
+                parse_command = partial(parse_call, operation, request, values, self._find_body_max(operation))
+                prepared = prepare_call(caller, operation, parse_command, call)
+                run = partial(self._answer_call, prepared)
+                if operation.changes and prepared.refusal is None:
+                    repeatable, keep = find_repeatable(request, secret), self._audit_kept
+                    return await run_recorded(self._keys, call, repeatable, operation, run, keep=keep, log=self.log)
+                answer = await run()
         except CancelledError:
             raise
         except Exception as error:  # noqa: BLE001  the boundary: a bug must neither end the server nor be told to a peer
@@ -198,76 +192,22 @@ class ApiCallHandler:
             )
         return answer
 
-    async def _run_admitted(
-        self, operation: Operation[AdministrationCaller], caller: AdministrationCaller, command: Any
-    ) -> HttpAnswer:
-        try:
-            caller = await admit_call(caller, operation, command)
-        except SoraError as error:
-            return make_error_answer(error, self.log)
-        answer = await run_operation(operation, caller, command, clock=self._services.clock, log=self.log)
-        if not caller.notices or answer.status >= HTTPStatus.BAD_REQUEST:
+    async def _answer_call(self, call: PreparedCall) -> HttpAnswer:
+        notices: list[str] = []
+
+        async def work() -> Any:
+            result = await run_call(call)
+            notices.extend(result.notices)
+            return result.value
+
+        answer = await answer_operation(call.operation, work(), clock=self._services.clock, log=self.log)
+        if not notices or answer.status >= HTTPStatus.BAD_REQUEST:
             return answer
-        text = quote("; ".join(sorted(caller.notices)), safe=" @,;()+")
+        text = quote("; ".join(notices), safe=" @,;()+")
         return attrs.evolve(answer, headers=[*answer.headers, (NOTICE_HEADER.encode(), text.encode())])
-
-    async def _run_recorded(
-        self,
-        call: ApiCall,
-        repeatable: RepeatableCall | None,
-        operation: Operation[AdministrationCaller],
-        caller: AdministrationCaller,
-        command: Any,
-    ) -> HttpAnswer:
-        """Run an operation that changes something, and record it in the audit log."""
-
-        async def run_call() -> HttpAnswer:
-            answer = await self._run_admitted(operation, caller, command)
-            if operation.audited:
-                for event in _make_audit_events(caller, call, operation, command, answer):
-                    caller.services.store.audit_trail.record_event(event)
-            return answer
-
-        return await run_recorded(
-            self._keys, call, repeatable, operation, run_call, keep=self._audit_kept, log=self.log
-        )
 
     def _log_unrecorded_call(self, failure: Failure) -> None:
         if failure.check(SoraError):  # type: ignore[no-untyped-call]
             self.log.warn("an API call could not be recorded: {error}", event="call-unnoted", error=failure.value)
         else:
             self.log.failure("recording an API call failed", failure, event="call-note-broke")
-
-
-def _check_permission(key: ApiKey, operation: Operation[Any]) -> None:
-    if operation.changes and key.access is not ApiKeyAccess.WRITE:
-        raise RequestProblem(HTTPStatus.FORBIDDEN, "the key may only read")
-    if key.domain is not None and not operation.in_domain:
-        raise RequestProblem(HTTPStatus.FORBIDDEN, f"the key is for {key.domain} only")
-
-
-def _make_audit_events(
-    caller: AdministrationCaller,
-    call: ApiCall,
-    operation: Operation[AdministrationCaller],
-    command: Any,
-    answer: HttpAnswer,
-) -> list[AuditEvent]:
-    """Return the entry of the audit log for a call, after one for each other account whose rights it has changed."""
-    is_refused = HTTPStatus.BAD_REQUEST <= answer.status < HTTPStatus.INTERNAL_SERVER_ERROR
-    account_fields = [name for name in ACCOUNT_FIELDS if isinstance(getattr(command, name, None), str)]
-    event = AuditEvent(
-        at=caller.current_time,
-        action=operation.name.replace("_", " "),
-        who=call.key,
-        protocol="http",
-        peer=call.peer,
-        email=getattr(command, account_fields[0]) if account_fields else "",
-        mailbox=str(getattr(command, "mailbox", None) or ""),
-        detail=f"{call.method} {call.path}{describe_parameters(command, is_refused=is_refused)}",
-        status=int(answer.status),
-    )
-    given = {} if is_refused else describe_given_rights(command, event.email)
-    path = f"{call.method} {call.path}"
-    others = [attrs.evolve(event, action="update profile", email=one, detail=path + end) for one, end in given.items()]
-    return [*others, event]

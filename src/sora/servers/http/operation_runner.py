@@ -1,9 +1,9 @@
 """Runs operations, and converts their results and errors to answers."""
 
 import json
-from collections.abc import Mapping
+from collections.abc import Awaitable, Mapping
 from http import HTTPStatus
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from twisted.internet.defer import CancelledError
 from twisted.internet.interfaces import IReactorTime
@@ -17,18 +17,16 @@ from sora.rest.operation import Operation, OperationReply, OperationRequest, par
 from sora.rest.problem import RETRY_LATER, RequestProblem, make_error_problem
 from sora.servers.http.exchange import HttpAnswer, HttpRequestData
 
-C = TypeVar("C")
 OPERATION_TIMEOUT: Final = 120.0
 """Seconds that an operation may take."""
 
 
-async def run_operation(
-    operation: Operation[C], caller: C, command: Any, *, clock: IReactorTime, log: Logger
+async def answer_operation(
+    operation: Operation[Any], work: Awaitable[Any], *, clock: IReactorTime, log: Logger
 ) -> HttpAnswer:
-    """Run an operation and return its answer. Errors become answers; only cancellation is raised."""
-    work = aio.start(operation.handler(caller, command))
+    """Await the work of an operation and return its answer. Errors become answers; only cancellation is raised."""
     try:
-        result = await aio.timeout(work, OPERATION_TIMEOUT, clock, _make_timeout_error)
+        result = await aio.timeout(aio.start(work), OPERATION_TIMEOUT, clock, _make_timeout_error)
     except CancelledError:
         raise
     except RequestProblem as request_problem:

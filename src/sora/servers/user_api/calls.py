@@ -18,7 +18,7 @@ from sora.servers.http.client_origin import find_client_address, identify_visito
 from sora.servers.http.cors import CorsPolicy
 from sora.servers.http.exchange import HttpAnswer, HttpRequestData
 from sora.servers.http.idempotency import find_repeatable, make_call_record, run_recorded
-from sora.servers.http.operation_runner import make_error_answer, parse_call, run_operation
+from sora.servers.http.operation_runner import answer_operation, make_error_answer, parse_call
 from sora.storage.requester import set_client_requester
 
 BASE: Final = "/user/v1"
@@ -93,7 +93,8 @@ class UserApiCallHandler:
         command = parse_call(operation, request, values, self._find_body_max(operation))
 
         async def run_call() -> HttpAnswer:
-            return await run_operation(operation, visitor, command, clock=self._services.clock, log=self.log)
+            work = operation.handler(visitor, command)
+            return await answer_operation(operation, work, clock=self._services.clock, log=self.log)
 
         if operation.changes and isinstance(visitor, SignedInCaller):
             # An address may later belong to another account; the id of an account never does.

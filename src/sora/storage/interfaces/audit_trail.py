@@ -19,6 +19,10 @@ if TYPE_CHECKING:
 
 RUNS_MAX: Final = 50
 """Ranges of UIDs that are listed at most. For more ranges, only the first and last UID are recorded."""
+UNFINISHED: Final = 102
+"""The status of a command that is running, or was killed."""
+PARTLY_DONE: Final = 207
+"""The status of a command that could not do all of its work."""
 
 
 @attrs.define(kw_only=True)
@@ -50,7 +54,7 @@ class AuditEvent:
     """The number of messages."""
     detail: str = ""
     status: int | None = None
-    """The HTTP status."""
+    """The outcome of a call or a command, as an HTTP status."""
 
 
 @attrs.frozen(kw_only=True)
@@ -86,6 +90,8 @@ class AuditQuery:
     who: str | None = None
     action: str | None = None
     """A part of the action's name."""
+    same_actions: Sequence[tuple[str, str]] = ()
+    """Further actions that meet the condition `action`, each with a parameter that its detail must have, or ""."""
     protocol: str | None = None
     peer: str | None = None
     since: datetime | None = None
@@ -106,6 +112,12 @@ class AuditTrail(AuditEventWriter, Protocol):
 
     def record_event(self, event: AuditEvent) -> None:
         """Queue an event, which is written with others within about a second."""
+
+    def begin_event(self, event: AuditEvent) -> "Deferred[int]":
+        """Write the event of a command now, and return its id. An alias in `email` is added to its detail."""
+
+    def end_event(self, id: int, status: int) -> "Deferred[None]":
+        """Set the outcome of an event that `begin_event` has written. An outcome is never replaced."""
 
     def list_events(
         self, wanted: AuditQuery, *, before: int | None = None, limit: int

@@ -11,6 +11,7 @@ from sora.aio import returns_deferred
 from sora.core.ids import MailboxId
 from sora.storage.batched_ledger import BatchedLedger
 from sora.storage.interfaces.audit_trail import (
+    UNFINISHED,
     AuditEvent,
     AuditQuery,
     PastAuditEvent,
@@ -45,6 +46,19 @@ SELECT u.at, u.action, u.who, u.protocol, u.peer, u.session, k.account,
                      (SELECT a.account_id FROM addresses AS a WHERE a.address = u.email)) AS k (account)
  ORDER BY u.n
 """)
+_BEGIN: Final = SqlStatement("""
+INSERT INTO audit_events (at, action, who, protocol, peer, session, account_id, address, mailbox, uids, messages,
+                          detail, status)
+SELECT %(at)s::timestamptz, %(action)s::text, %(who)s::text, %(protocol)s::text, '', '', a.account_id,
+       coalesce(p.address, given.email), '', '', 0,
+       concat_ws(' ', CASE WHEN NOT a.is_primary THEN 'email=' || given.email END, nullif(%(detail)s::text, '')),
+       %(unfinished)s::integer
+  FROM (SELECT %(email)s::text) AS given (email)
+  LEFT JOIN addresses AS a ON a.address = given.email
+  LEFT JOIN addresses AS p ON p.is_primary AND p.account_id = a.account_id
+RETURNING id
+""")
+_END: Final = SqlStatement("UPDATE audit_events SET status = %(status)s WHERE id = %(id)s AND status = %(unfinished)s")
 _CONDITIONS: Final = {
     "email": """(address = %(email)s OR account_id = (SELECT account_id FROM addresses WHERE address = %(email)s)
                  OR address = (SELECT p.address FROM addresses AS a JOIN addresses AS p USING (account_id)
@@ -62,7 +76,10 @@ _CONDITIONS: Final = {
                                                 WHERE domain = ANY (%(own_domains)s::text[]) AND created_at <= at))""",
     "hidden_accounts": "account_id <> ALL (%(hidden_accounts)s::bigint[])",
     "who": "who = %(who)s",
-    "action": "strpos(action, %(action)s) > 0",
+    "action": """(strpos(action, %(action)s) > 0
+                  OR action = ANY (%(same_actions)s::text[]) AND EXISTS (
+                      SELECT FROM unnest(%(same_actions)s::text[], %(same_words)s::text[]) AS same (name, word)
+                       WHERE name = action AND (word = '' OR detail ~ ('(^| )' || word || '($|[ =])'))))""",
     "protocol": "protocol = %(protocol)s",
     "peer": "peer = %(peer)s",
     "since": "at >= %(since)s",
@@ -145,6 +162,16 @@ class PostgresAuditTrail:
         )
 
     @returns_deferred
+    async def begin_event(self, event: AuditEvent) -> int:
+        texts = {name: clean_text(getattr(event, name)) for name in ("action", "who", "protocol", "email", "detail")}
+        [(id,)] = await self._database.change(_BEGIN, {**texts, "at": event.at, "unfinished": UNFINISHED}, mailboxes=())
+        return int(id)
+
+    @returns_deferred
+    async def end_event(self, id: int, status: int) -> None:
+        await self._database.change(_END, {"id": id, "status": status, "unfinished": UNFINISHED}, mailboxes=())
+
+    @returns_deferred
     async def list_events(self, wanted: AuditQuery, *, before: int | None = None, limit: int) -> list[PastAuditEvent]:
         filters: dict[str, Any] = {name: getattr(wanted, name) for name in _CONDITIONS if name != "before"}
         parameters = {
@@ -152,7 +179,11 @@ class PostgresAuditTrail:
             for name, value in {**filters, "before": before}.items()
             if value is not None
         }
-        rows = await self._database.fetch(_make_listing_statement(tuple(parameters)), {**parameters, "limit": limit})
+        statement = _make_listing_statement(tuple(parameters))
+        if wanted.action is not None:
+            parameters["same_actions"] = [action for action, _ in wanted.same_actions]
+            parameters["same_words"] = [word for _, word in wanted.same_actions]
+        rows = await self._database.fetch(statement, {**parameters, "limit": limit})
         return [make_value(PastAuditEvent, row) for row in rows]
 
     @returns_deferred

@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import Any
 
 from click.testing import CliRunner, Result
-from twisted.internet.defer import Deferred
 from twisted.internet.error import ConnectionDone
 from twisted.python.failure import Failure
 
@@ -20,6 +19,7 @@ from sora.app.wiring.operation_requests import OperationRequests
 from sora.app.wiring.state_directory import NothingKept
 from sora.auth.networks import LOOPBACK
 from sora.config.model import Configuration
+from sora.core.errors import SoraError
 from sora.core.process_requests import BEGIN_COMMAND, ProcessRequest
 from sora.servers.admin_api.calls import WRONG_KEY_DELAY
 from sora.servers.http.connection_limits import HttpConnectionLimits
@@ -86,9 +86,9 @@ class RunningServerTestCase(CliTestCase):
         try:
             if kind is BEGIN_COMMAND:
                 require_same_server(request, Configuration(digest=request["configuration"]))
-            running = Deferred.fromCoroutine(OperationRequests(self.api.make_services()).run(request))
-            return [json.loads(json.dumps(self.successResultOf(running)))]
-        except ValueError as error:
+            running = OperationRequests(self.api.make_services()).run(request)
+            return [json.loads(json.dumps(self._run_now(lambda _: running)))]
+        except (SoraError, ValueError) as error:
             raise ControlRequestRefused(str(error)) from None
 
     def admin(self, *arguments: str, stdin: str | bytes | None = None) -> Result:

@@ -19,8 +19,12 @@ class ServerChoiceTests(RunningServerTestCase):
 
     def test_admin_command_uses_the_running_server_instead_of_opening_the_database(self) -> None:
         self.create()
-        self.assertEqual(self.requests, ["begin command", "list_accounts", "create_account"])
+        self.assertEqual(self.requests, ["begin command", "list_accounts", "create_account", "end command"])
         self.assertEqual(self.opened, [])
+
+    def test_server_records_a_command_that_needs_no_database(self) -> None:
+        self.run_ok("throttle", "clear", "192.0.2.7")
+        self.assertIn("[admin] forgive: network=192.0.2.7/32", self.run_ok("audit", "--action", "throttle clear"))
 
     def test_cli_runs_the_storage_check_locally_and_sends_no_request_to_the_server(self) -> None:
         self.create()

@@ -7,7 +7,10 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from twisted.internet.defer import fail
+
 from sora.admin.command_audit import find_caller
+from sora.core.errors import DatabaseUnavailable
 from sora.storage.interfaces.audit_trail import AuditEvent
 from sora.storage.interfaces.deliveries import Delivery, DeliveryFate
 from tests.unit.admin.cli_case import USER, CliTestCase
@@ -45,6 +48,67 @@ class AuditTests(CliTestCase):
         )
         self.assertEqual((update["action"], update["email"]), ("accounts update", USER))
         self.assertNotIn("geheim", json.dumps([update, create]))
+
+    def run_recorded(self, words: str, code: int = 0) -> tuple[str, int]:
+        """Run a command, and return the detail and the status of the latest record."""
+        self.command(*words.split(), code=code)
+        [event] = self.events("--limit", "1")
+        return event["detail"], event["status"]
+
+    def test_record_has_the_given_options(self) -> None:
+        for words, detail in (
+            ("second-factor require example.com", "domain=example.com"),
+            ("second-factor require example.com --off", "domain=example.com off=true"),
+            ("organisations set example.com --max-accounts 50", "domain=example.com max_accounts=50"),
+            ("organisations set example.com --colleagues", "domain=example.com strangers=false"),
+            (f"accounts update --email {USER} --add-alias a@example.com", "added=a@example.com"),
+            (f"accounts update --email {USER} --quota none --json", "quota=none"),
+            ("credentials delete --email a@example.com --yes", "email=a@example.com"),
+            (f"accounts delete --email {USER} --yes --purge", "purge=true"),
+        ):
+            self.assertEqual(self.run_recorded(words), (detail, 200))
+
+    def test_refused_command_is_marked(self) -> None:
+        self.assertEqual(self.run_recorded(f"accounts create --email {USER} --no-password", 1)[1], 409)
+        self.assertEqual(self.run_recorded("accounts delete --email no@example.com --yes", 1), ("", 404))
+        self.assertIn("accounts delete: no@example.com; refused (404)", self.command("audit"))
+        # This command goes on after the refusal.
+        self.assertEqual(self.run_recorded("relay delete 7", 1), ("ids=7", 422))
+
+    def test_command_that_is_refused_after_a_change_is_marked_as_incomplete(self) -> None:
+        self.create("bob@example.com")
+        words = f"accounts update --email {USER} --add-alias a@example.com --add-alias bob@example.com"
+        self.assertEqual(self.run_recorded(words, 1)[1], 207)
+
+    def test_command_succeeds_and_stays_unfinished_if_its_outcome_cannot_be_written(self) -> None:
+        def refuse(*_: Any) -> Any:
+            return fail(DatabaseUnavailable("the database is away"))
+
+        self.patch(type(self.storage.store.audit_trail), "end_event", refuse)
+        self.assertEqual(self.run_recorded("second-factor require example.com")[1], 102)
+
+    def test_dry_run_is_not_recorded(self) -> None:
+        self.command("uploader", "resolve", "--dry-run")
+        self.assertEqual([event["action"] for event in self.events()], ["accounts create"])
+
+    def test_import_leaves_a_record_for_each_account(self) -> None:
+        table = self.folder / "people.csv"
+        table.write_text(f"email,password\nbob@example.com,very geheim\n{USER},very geheim\n")
+        self.command("accounts", "import", str(table))
+        [event] = self.events("--account", "bob@example.com")
+        self.assertEqual((event["action"], event["who"], event["status"]), ("create account", find_caller(), 201))
+        self.assertEqual(self.events("--action", "accounts import")[0]["status"], 200)
+        self.assertNotIn("geheim", self.command("audit"))
+
+    def test_filter_finds_an_action_under_all_its_names(self) -> None:
+        for action in ("create account", "create profile", "set quota", "add alias"):
+            self.write(action=action)
+        self.write(action="accounts update", detail="added=a@example.com")
+        self.write(action="accounts update", detail="removed=added@example.com")
+        names = ["create profile", "create account", "accounts create"]
+        for name in names:
+            self.assertEqual([event["action"] for event in self.events("--action", name)], names)
+        self.assertEqual([one["detail"] for one in self.events("--action", "add alias")], ["added=a@example.com", ""])
 
     def test_audit_log_records_the_path_of_a_file_given_to_an_admin_command(self) -> None:
         script = Path(self.mktemp()).absolute()

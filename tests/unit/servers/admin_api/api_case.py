@@ -132,6 +132,7 @@ class ApiTestCase(unittest.SynchronousTestCase):
             clock=self.clock,
             now=self.clock.seconds,
             credentials_max=10,
+            list_operations=lambda: OPERATIONS,
             load_backup_setup=BackupSetup,
             autoconfig=AutoconfigSection(),
             hostname="mx.example.org",

@@ -4,12 +4,6 @@ import json
 from datetime import UTC, datetime
 from typing import Any
 
-from sora.administration.domain_limits import (
-    ACCOUNT_PARAMETERS,
-    DOMAIN_PARAMETERS,
-    GROUP_PARAMETERS,
-    OTHER_ACCOUNT_PARAMETERS,
-)
 from sora.administration.operations.table import OPERATIONS
 from sora.rest.operation import Operation, find_values
 from sora.storage.interfaces.deliveries import Delivery, DeliveryFate
@@ -18,6 +12,7 @@ from tests.unit.servers.admin_api.api_case import ApiTestCase, HttpResponse
 from tests.unit.servers.admin_api.organisation_case import PeopleTestCase
 from tests.unit.servers.admin_api.sample_calls import CREATIONS, VALUES, make_call
 
+ACCOUNT_PARAMETERS = ("email", "user_email", "owner", "recipient")
 UNSCOPED_OPERATIONS = frozenset(
     {"get_description", "check_script", "has_account", "list_usage", "get_connection_stats", "show_current_key"}
     | {"list_waiting_messages", "parse_account_table"}
@@ -63,9 +58,7 @@ class TenantTests(ApiTestCase):
         for operation in OPERATIONS:
             for email in ("victim@one.example", "v@two.example"):
                 with self.subTest(operation=operation.name, email=email):
-                    self.attempt(
-                        operation, {**VALUES, **dict.fromkeys(("email", "user_email", "owner", "recipient"), email)}
-                    )
+                    self.attempt(operation, {**VALUES, **dict.fromkeys(ACCOUNT_PARAMETERS, email)})
         self.assertEqual(self.read_victim_state(), before)
 
     def attempt(self, operation: Operation[Any], named: dict[str, Any]) -> None:
@@ -115,15 +108,14 @@ class TenantTests(ApiTestCase):
             self.assertEqual(self.refused(409, method, path, body, key="tenant")["detail"], "v@two.example is taken")
 
     def test_every_parameter_with_an_address_or_a_domain_is_checked_before_its_operation(self) -> None:
-        known = {*ACCOUNT_PARAMETERS, *OTHER_ACCOUNT_PARAMETERS, *DOMAIN_PARAMETERS, *GROUP_PARAMETERS}
-        # The store and the list editor keep these within the domain of the account. `owners` stands for the last one.
-        known |= {"identifier", "targets", "shares", "received_shares"}
+        # The store and the list editor keep these within the domain of the account. The last one has a role inside.
+        known = {"identifier", "targets", "shares", "received_shares"}
         # `check_new_senders` keeps these within the caller's domain.
         known |= {"members", "added_members", "removed_members", "added_senders", "removed_senders"}
         for operation in OPERATIONS:
             for name, (value, _) in find_values(operation.command).items():
                 if operation.in_domain and "example.org" in json.dumps(value.kind.schema):
-                    self.assertIn(name, known, operation.name)
+                    self.assertTrue(value.kind.role or name in known, (operation.name, name))
 
 
 class SuperiorTests(ApiTestCase):

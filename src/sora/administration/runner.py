@@ -1,0 +1,154 @@
+"""Runs and records the calls of operations, for the HTTP API, the admin page and the command line.
+
+Each call that would change something leaves a record, whether it succeeds, is refused or fails. The record of a command
+stands for the operations that name this command in `also_recorded_as`; all others get a record of their own.
+"""
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from http import HTTPStatus
+from typing import Any
+
+import attrs
+
+from sora.administration.audit_details import describe_values, list_recorded_names
+from sora.administration.caller import AdministrationCaller, ApiServices
+from sora.administration.cell_routing import route_caller
+from sora.administration.domain_limits import admit_call
+from sora.core.errors import SoraError
+from sora.core.process_requests import CallingCommand
+from sora.rest.operation import Operation, OperationReply, ValuePlace, find_single_text, find_values, read_values
+from sora.rest.problem import RequestProblem, find_error_status
+from sora.rest.value_kinds import ValueRole
+from sora.storage.interfaces.api_keys import ApiCall, ApiKeyAccess
+from sora.storage.interfaces.audit_trail import AuditEvent
+
+CallOrigin = ApiCall | CallingCommand | None
+"""An HTTP request, or a command of `sora-admin`. None: a dry run of a command, which is not recorded."""
+
+
+@attrs.frozen
+class PreparedCall:
+    """A parsed call, with its command or with the reason why it must not run."""
+
+    caller: AdministrationCaller
+    operation: Operation[AdministrationCaller]
+    origin: CallOrigin
+    command: Any = attrs.field(repr=False)
+    values: Mapping[str, Any] = attrs.field(repr=False)
+    """The values that could be parsed."""
+    refusal: RequestProblem | None
+
+
+@attrs.frozen
+class CallResult:
+    """What an operation has returned, and the sentences that the caller must see beside it."""
+
+    value: Any
+    notices: list[str]
+
+
+def prepare_call(
+    caller: AdministrationCaller, operation: Operation[Any], parse_command: Callable[[], Any], origin: CallOrigin
+) -> PreparedCall:
+    """Check the caller's key, and parse the values. This changes nothing; `run_call` records and raises a refusal."""
+    refusal = None
+    if operation.changes and caller.key.access is not ApiKeyAccess.WRITE:
+        refusal = RequestProblem(HTTPStatus.FORBIDDEN, "the key may only read")
+    elif not (caller.is_provider or operation.in_domain):
+        refusal = RequestProblem(HTTPStatus.FORBIDDEN, f"the key is for {caller.key.domain} only")
+    if refusal is not None and not operation.audited:
+        return PreparedCall(caller, operation, origin, None, {}, refusal)
+    try:
+        command = parse_command()
+    except RequestProblem as problem:
+        return PreparedCall(caller, operation, origin, None, problem.valid_values, refusal or problem)
+    return PreparedCall(caller, operation, origin, command, read_values(command), refusal)
+
+
+async def run_call(call: PreparedCall) -> CallResult:
+    """Route, admit, run and record a call. Raises `RequestProblem` and the errors of its operation."""
+    operation, services = call.operation, call.caller.services
+    try:
+        if call.refusal is not None:
+            services = await _find_account_cell(call)
+            raise call.refusal
+        caller = await route_caller(call.caller, operation, call.command)
+        services = caller.services
+        caller = await admit_call(caller, operation, call.command)
+        value = await operation.handler(caller, call.command)
+    except Exception as error:
+        _record_call(call, services, find_error_status(error))
+        raise
+    _record_call(call, services, value.status if isinstance(value, OperationReply) else operation.status)
+    return CallResult(value, sorted(caller.notices))
+
+
+async def _find_account_cell(call: PreparedCall) -> ApiServices:
+    """Return the services of the cell in which a search for the account of a refused call looks."""
+    services = call.caller.services
+    email = find_single_text(call.operation.command, call.values, ValueRole.ACCOUNT)
+    if services.cells is not None and email is not None:
+        with suppress(SoraError):
+            return await services.cells.find_services(email)
+    return services
+
+
+def _record_call(call: PreparedCall, services: ApiServices, status: HTTPStatus) -> None:
+    operation, origin = call.operation, call.origin
+    if origin is None or not (operation.changes and operation.audited and services.has_database):
+        return
+    trail = services.store.audit_trail
+    if not _is_refusal(status):
+        for action, other in operation.list_side_effects(call.command):
+            trail.record_event(_make_event(call.caller, origin, action, type(other), read_values(other), status))
+    event = _make_event(call.caller, origin, operation.action, operation.command, call.values, status)
+    is_other_cell = services.store is not call.caller.services.store
+    if isinstance(origin, ApiCall) or is_other_cell or not _is_in_command_record(operation, event, origin):
+        trail.record_event(event)
+
+
+def _is_refusal(status: HTTPStatus) -> bool:
+    return HTTPStatus.BAD_REQUEST <= status < HTTPStatus.INTERNAL_SERVER_ERROR
+
+
+def _is_in_command_record(operation: Operation[Any], event: AuditEvent, command: CallingCommand) -> bool:
+    """Tell whether searches for an operation and for its account find the record of the command that calls it."""
+    return (command["has_account"] or not event.email) and any(
+        action == command["action"] and (not parameter or parameter in command["parameters"])
+        for action, parameter in list_recorded_names(operation)
+    )
+
+
+def _make_event(
+    caller: AdministrationCaller,
+    origin: ApiCall | CallingCommand,
+    action: str,
+    command: type,
+    values: Mapping[str, Any],
+    status: HTTPStatus,
+) -> AuditEvent:
+    email = find_single_text(command, values, ValueRole.ACCOUNT) or ""
+    listed = dict(values)
+    mailbox = listed.pop("mailbox", None)
+    if isinstance(origin, ApiCall):
+        who, protocol, request = origin.key, "http", f"{origin.method} {origin.path}"
+        for name, (parameter, _) in find_values(command).items():
+            # A refused address may be an alias, and a record names only the primary address.
+            names_account = ValueRole.ACCOUNT in parameter.kind.role and values.get(name) == email
+            if parameter.place is ValuePlace.PATH or (names_account and not _is_refusal(status)):
+                listed.pop(name, None)
+    else:
+        who, protocol, request = origin["who"], "admin", ""
+    words = describe_values(command, listed, is_refused=_is_refusal(status))
+    return AuditEvent(
+        at=caller.current_time,
+        action=action,
+        who=who,
+        protocol=protocol,
+        peer=caller.peer,
+        email=email,
+        mailbox=str(mailbox or ""),
+        detail=": ".join(filter(None, (request, words))),
+        status=int(status),
+    )
