@@ -67,7 +67,7 @@ def _format_member(value: Any) -> str:
     if isinstance(value, datetime):
         return value.isoformat(timespec="seconds")
     if attrs.has(type(value)):
-        members, declared = read_values(value), find_values(type(value)).items()
+        members, declared = read_values(value), find_values(value.__class__).items()
         return _format_member(tuple(members[name] for name, (one, _) in declared if one.kind.audit is AuditRule.VALUE))
     text = "" if value is None else str(value.value if isinstance(value, Enum) else value)
     return _SEPARATOR.sub(lambda match: f"%{ord(match[0]):02X}", _URL_CREDENTIALS.sub(r"\1", text))

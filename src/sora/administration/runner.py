@@ -99,10 +99,12 @@ def _record_call(call: PreparedCall, services: ApiServices, status: HTTPStatus) 
     if origin is None or not (operation.changes and operation.audited and services.has_database):
         return
     trail = services.store.audit_trail
+    event = _make_event(call.caller, origin, operation.action, operation.command, call.values, status)
     if not _is_refusal(status):
         for action, other in operation.list_side_effects(call.command):
-            trail.record_event(_make_event(call.caller, origin, action, type(other), read_values(other), status))
-    event = _make_event(call.caller, origin, operation.action, operation.command, call.values, status)
+            effect = _make_event(call.caller, origin, action, type(other), read_values(other), status)
+            # The admin page recognises the records of one call by their time.
+            trail.record_event(attrs.evolve(effect, at=event.at))
     is_other_cell = services.store is not call.caller.services.store
     if isinstance(origin, ApiCall) or is_other_cell or not _is_in_command_record(operation, event, origin):
         trail.record_event(event)

@@ -15,6 +15,7 @@ Requests are parsed by the class, and the OpenAPI document is generated from it:
 import json
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from enum import Enum
+from functools import cache
 from http import HTTPStatus
 from itertools import islice
 from typing import Any, Final, Generic, TypeVar
@@ -122,7 +123,8 @@ def find_member_rules(command: type) -> tuple[RequiredMembers, ...]:
     return getattr(command, "AMONG", ())
 
 
-def find_values(command: type) -> dict[str, tuple[RequestValue, Any]]:
+@cache
+def find_values(command: type) -> Mapping[str, tuple[RequestValue, Any]]:
     """Return the parameters of a command by name, each with its default; `attrs.NOTHING` marks required ones."""
     return {
         field.name.removesuffix("_"): (field.metadata[_KEY], field.default)
@@ -140,7 +142,7 @@ def list_texts(command: Any, *roles: ValueRole) -> list[str]:
     """Return the different texts of the parameters that have one of some roles, also from lists and objects."""
     texts: list[str] = []
     values = read_values(command)
-    for name, (parameter, _) in find_values(type(command)).items():
+    for name, (parameter, _) in find_values(command.__class__).items():
         given = values[name] if isinstance(values[name], tuple) else (values[name],)
         if (members := parameter.kind.members) is not None:
             # Objects may be many, and few of them have a role.
