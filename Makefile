@@ -82,6 +82,17 @@ test-pauses: compiled  ## [8 min] run `make test` while its processes are paused
 test-integration: compiled  ## [3 min] run the tests that need an object store, sockets and other programs
 	@exec $(TESTS) $(or $(ONLY),tests.integration tests.contract)
 
+.PHONY: coverage
+# With these variables, each Python process of the tests records the lines that it runs.
+coverage: export COVERAGE_FILE := $(CURDIR)/build/coverage/data
+coverage: venv compiled  ## [minutes] run `make test`, and report which lines it has reached (FOR=, ONLY=)
+	@rm -rf build/coverage && mkdir -p build/coverage
+	-@COVERAGE_PROCESS_START="$$PWD/pyproject.toml" $(TESTS) $(CHOSEN)
+	@$(BIN)/coverage combine --quiet
+	@$(BIN)/coverage html --quiet --directory build/coverage/html
+	@$(BIN)/coverage report
+	@echo "open build/coverage/html/index.html"
+
 SCHEMATHESIS := $(VENV)/schemathesis
 $(SCHEMATHESIS)/.ready: $(VENV)/.ready
 	$(PYTHON) -m venv '$(SCHEMATHESIS)'

@@ -12,7 +12,7 @@ def list_requirements() -> list[str]:
     setup = ConfigParser()
     setup.read(Path(__file__).resolve().parents[1] / "setup.cfg")
     texts = [setup["options"]["install_requires"], *(setup["options.extras_require"][extra] for extra in EXTRAS)]
-    return " ".join(texts).split()
+    return [line for text in texts for line in text.splitlines() if line]
 
 
 if __name__ == "__main__":

@@ -23,6 +23,7 @@ if ! $python -c 'import sys; sys.exit(sys.version_info < (3, 11))'; then
   echo "sora needs Python 3.11 or newer, and $python is not; name another, as in: make run PYTHON=python3.12"
   exit 1
 fi
+[ -n "${ANY_SYSTEM-}" ] || $python scripts/check_system.py
 if ! { sh scripts/venv-fits.sh "$venv" "$python" && "$venv/bin/python" -m pip --version >/dev/null 2>&1; }; then
   $python -m venv --clear "$venv"
 fi
@@ -33,7 +34,7 @@ printf 'installing into %s, once, a minute or two:' "$venv"
   status=0
   # setuptools warns that a folder with the package's name could hide the package. This checkout has none.
   PYTHONWARNINGS='ignore:Editable installation' \
-    "$venv/bin/python" -m pip install "$@" --editable ".[$extras]" 2>&1 || status=$?
+    "$venv/bin/python" -m pip install --prefer-binary "$@" --editable ".[$extras]" 2>&1 || status=$?
   echo "status $status"
 } | show_progress
 

@@ -77,11 +77,13 @@ NEEDS: Final = {
     "kubernetes-validate": Need(
         python_packages="kubernetes-validate", is_met=lambda: importlib.util.find_spec("kubernetes_validate")
     ),
+    "lz4": Need(python_packages="lz4", is_met=lambda: importlib.util.find_spec("lz4")),
     "mbsync": Need("isync libsasl2-modules", ("mbsync",)),
     "mount": Need("mount", ("mount", "umount", "unshare")),
     "offlineimap": Need("offlineimap3", ("offlineimap",)),
     "postfix": Need("postfix", ("postfix", "postcat", "postconf", "postqueue", "smtp-source")),
     "promtool": Need("prometheus", ("promtool",)),
+    "PyStemmer": Need(python_packages="pystemmer", is_met=lambda: importlib.util.find_spec("Stemmer")),
     "python-ldap": Need(
         "gcc libc6-dev python3-dev libldap-dev libsasl2-dev",
         is_met=lambda: importlib.util.find_spec("ldap"),

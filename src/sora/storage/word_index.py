@@ -51,6 +51,8 @@ INDEX_FORMAT: Final = f"sora word index 8 of {' '.join(field.value for field in 
 _BLOCK_CHARACTERS: Final = 2_048
 _FRAME_POSITIONS: Final = 4_096
 _FILTER_FRAMES: Final = 32
+_WORDS_PER_SLICE: Final = 16
+"""Without PyStemmer, the stems of one word can take a millisecond."""
 _PLACES_MAX: Final = 6
 """Rows of the filter that are read for a text. More would cost more than the blocks that they exclude."""
 _SLOT_BITS: Final = 16
@@ -196,9 +198,9 @@ def _join_planes(planes: bytes, start: int, end: int) -> bytearray:
 
 def _find_in_block(
     words: bytes, needles: Iterable[tuple[bytes, bytes]], pattern: WordPattern
-) -> dict[int, LanguageSet]:
+) -> Sliced[dict[int, LanguageSet]]:
     """Return the indexes of those words of a block that have a needle and match a pattern, with their languages."""
-    matching = {}
+    matching, judged = {}, 0
     for needle, stop in needles:
         index, end = 0, 0
         while (at := words.find(needle, end)) >= 0:
@@ -210,6 +212,8 @@ def _find_in_block(
             if pattern.accepts(word.decode()):
                 matching[index] = pattern.find_languages(word.decode())
             index += 1
+            if (judged := judged + 1) % _WORDS_PER_SLICE == 0:
+                yield
     return matching
 
 
@@ -333,7 +337,7 @@ class WordIndex:
                 needles[block].append((pattern.part.encode(), b"\xff"))
         runs: dict[range, LanguageSet] = {}
         for block in sorted(needles):
-            if matching := _find_in_block(self._read_frame(2 * block), needles[block], pattern):
+            if matching := (yield from _find_in_block(self._read_frame(2 * block), needles[block], pattern)):
                 starts = memoryview(_join_planes(self._read_frame(2 * block + 1), 0, max(matching) + 2)).cast("I")
                 runs |= {range(starts[at], starts[at + 1]): matching[at] for at in sorted(matching)}
             yield

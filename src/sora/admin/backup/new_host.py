@@ -30,10 +30,10 @@ from sora.config.model import Configuration
 from sora.core.errors import SoraError
 from sora.host.setup import host, postfix, root_alias, sender_rewriting, spam_filter, unit
 from sora.host.setup.answers import parse_domain
-from sora.host.setup.configuration import set_setting
 from sora.host.setup.dkim_keys import parse_key_file
 from sora.host.setup.files import TextFile, find_unused_name, keep_copy
 from sora.host.setup.plan import UNIT_FOLDER
+from sora.host.setup.toml_editing import set_setting
 from sora.recovery.errors import BackupFailed
 from sora.storage.disk.object_store import STORE_FOLDERS
 from sora.storage.disk.root_access import FileOwner, find_directory_owner, write_file_safely
@@ -288,12 +288,12 @@ def _list_folders(configuration: Configuration) -> dict[str, Path]:
 def _name_state_directory(text: str) -> str:
     """Return a configuration with the usual state directory, if the present one would be below `/etc`.
 
-    A text whose section is written in an unusual form stays as it is.
+    A text that is no valid configuration stays as it is.
     """
     with suppress(ValueError, TypeError):
         section = tomllib.loads(text).get("embedded", {})
         if "state" not in section or section["state"][:1] not in ("/", "~"):
-            return set_setting(text, "embedded", f'state = "{unit.STATE}"')
+            return set_setting(text, ("embedded", "state"), str(unit.STATE))
     return text
 
 

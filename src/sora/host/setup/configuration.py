@@ -3,25 +3,22 @@
 import re
 import tomllib
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
-from functools import cache
 from itertools import product
 from pathlib import Path
 from typing import Final
 
 import attrs
-import toml
 
 from sora.app.wiring.issued_certificates import find_certificate_directory
 from sora.certificates.pair import make_pair_path
 from sora.config.letsencrypt import DIRECTORY
 from sora.config.model import Configuration
 from sora.config.servers import CHALLENGES, HTTP_API, USER_API, ServerSection
-from sora.core.errors import ConfigurationInvalid
 from sora.core.mail_service import JMAP, SUBMISSION
 from sora.host.setup.answers import MailSite
 from sora.host.setup.sender_rewriting import RELAY_ADDRESS
 from sora.host.setup.spam_filter import TRAINING_URL
+from sora.host.setup.toml_editing import format_list, format_string, set_setting
 from sora.host.setup.unit import BACKUP_RETENTION, BACKUPS
 
 TLS_FOLDER: Final = Path("/etc/sora/tls")
@@ -198,13 +195,13 @@ DEFAULT_PARTS: Final = ServiceParts()
 
 def make_text(site: MailSite, sockets: Path, parts: ServiceParts = DEFAULT_PARTS) -> str:
     """Return the text of the configuration file. `sockets` is the folder for Postfix's sockets."""
-    hostname = _format_toml(site.hostname)
+    hostname = format_string(site.hostname)
     if parts.has_letsencrypt:
         authority = "".join(f"{name} = {value}\n" for name, value in _list_order_settings(site))
-        names = _format_list((site.hostname, *site.other_hostnames))
+        names = format_list((site.hostname, *site.other_hostnames))
         tls = _LETSENCRYPT_TEMPLATE.format(names=names, authority=authority)
     else:
-        tls = _FILES_TEMPLATE.format(certificate=_format_toml(CERTIFICATE_FILE), key=_format_toml(KEY_FILE))
+        tls = _FILES_TEMPLATE.format(certificate=format_string(CERTIFICATE_FILE), key=format_string(KEY_FILE))
     more = _AUTOCONFIG_TEXT if parts.has_web_ports else ""
     webmail = _WEBMAIL_TEMPLATE.format(port=WEB_PORT if parts.has_web_ports else OTHER_WEB_PORT)
     services = [f"submissions://{site.hostname}"]
@@ -213,14 +210,14 @@ def make_text(site: MailSite, sockets: Path, parts: ServiceParts = DEFAULT_PARTS
         webmail = _PROXIED_WEBMAIL_TEXT
         services.append(f"{JMAP}://{site.hostname}")
     if parts.has_spam_filter:
-        more += _TRAINING_TEMPLATE.format(endpoint=_format_toml(TRAINING_URL))
+        more += _TRAINING_TEMPLATE.format(endpoint=format_string(TRAINING_URL))
     head = _TEMPLATE.format(
         file=site.config,
         hostname=hostname,
-        state=_format_toml(site.state),
+        state=format_string(site.state),
         postgresql=_SYSTEM_POSTGRESQL_TEXT if parts.has_system_postgresql else "",
         tls=tls,
-        backup_key=_format_toml(f"file:{BACKUP_KEY}"),
+        backup_key=format_string(f"file:{BACKUP_KEY}"),
         backup_place=_BACKUP_PLACE_TEXT,
         logging=_LOGGING_TEXT if parts.has_journal else "",
         webmail=webmail,
@@ -229,100 +226,59 @@ def make_text(site: MailSite, sockets: Path, parts: ServiceParts = DEFAULT_PARTS
         sharing=SHARING_TEXT if parts.has_sharing else "",
         more=more,
         relay=RELAY_ADDRESS if parts.has_relay_port else _PLAIN_RELAY,
-        services=_format_list(services),
+        services=format_list(services),
     )
     return head + "\n".join(_make_socket_section(type, sockets) for type in POSTFIX_SOCKETS)
 
 
 def _make_socket_section(type: str, sockets: Path) -> str:
-    return f"[servers.{type}]\naddr = {_format_toml(f'unix:{sockets / POSTFIX_SOCKETS[type]}')}\n"
+    return f"[servers.{type}]\naddr = {format_string(f'unix:{sockets / POSTFIX_SOCKETS[type]}')}\n"
 
 
 def add_milter(text: str, configuration: Configuration, sockets: Path) -> str:
     """Return the text of a configuration with the milter, which earlier versions of quickstart did not write."""
     if "milter" in configuration.servers or any(server.type == "milter" for server in configuration.servers.values()):
         return text
-    return f"{text.rstrip()}\n\n{_make_socket_section('milter', sockets)}"
+    return set_setting(text, ("servers", "milter", "addr"), f"unix:{sockets / POSTFIX_SOCKETS['milter']}")
 
 
 def add_system_postgresql(text: str) -> str:
-    """Return the text of a configuration with `embedded.prefer_system`; unchanged if it has an unusual form."""
-    return set_setting(text, "embedded", "prefer_system = true")
+    """Return the text of a configuration with `embedded.prefer_system`."""
+    return set_setting(text, ("embedded", "prefer_system"), True)
 
 
 def set_report_address(text: str, site: MailSite) -> str:
     """Return the text of a configuration with the site's recipient of reports. Raises `ConfigurationInvalid`."""
-    if site.report_to is None or tomllib.loads(text).get("doctor", {}).get("report_to") == site.report_to:
+    if site.report_to is None:
         return text
-    return _require_setting(text, site, "doctor", f"report_to = {_format_toml(site.report_to)}")
+    return set_setting(text, ("doctor", "report_to"), site.report_to)
 
 
-def set_own_senders(text: str, site: MailSite, is_wanted: bool) -> str:
+def set_own_senders(text: str, is_wanted: bool) -> str:
     """Return the text of a configuration with a value of `relay.own_senders_only`. Raises `ConfigurationInvalid`."""
     if tomllib.loads(text).get("relay", {}).get("own_senders_only", False) == is_wanted:
         return text
-    return _require_setting(text, site, "relay", f"own_senders_only = {str(is_wanted).lower()}")
-
-
-def _require_setting(text: str, site: MailSite, section: str, line: str) -> str:
-    if (changed := set_setting(text, section, line)) == text:
-        raise ConfigurationInvalid([f"{site.config} has an unusual form: add {line} to [{section}] yourself"])
-    return changed
-
-
-def set_setting(text: str, section: str, line: str) -> str:
-    """Return the text of a configuration with a line in a section, in place of one that has the same key.
-
-    A text in which that would change anything else stays as it is.
-    """
-    document, setting = tomllib.loads(text), tomllib.loads(line)
-    expected = document | {section: document.get(section, {}) | setting}
-    [key] = setting
-    for changed in (
-        re.sub(rf"(?m)^{key}[ \t]*=[^\r\n]*", lambda _: line, text, count=1),
-        re.sub(rf"(?m)^[ \t]*\[{section}\].*\n", lambda heading: f"{heading[0]}{line}\n", text, count=1),
-        f"{text.rstrip()}\n\n[{section}]\n{line}\n",
-    ):
-        with suppress(tomllib.TOMLDecodeError):
-            if tomllib.loads(changed) == expected:
-                return changed
-    return text
-
-
-def _change_setting(text: str, keys: Sequence[str], value: str | list[str]) -> str:
-    """Return the text of a configuration with another value for a setting; unchanged unless it stands in one line."""
-    expected = section = tomllib.loads(text)
-    for key in keys[:-1]:
-        section = section.setdefault(key, {})
-    section[keys[-1]] = value
-    written = _format_toml(value) if isinstance(value, str) else _format_list(value)
-    for line in re.finditer(rf"""(?m)^[ \t]*{keys[-1]}[ \t]*=[ \t]*(\[[^]#\n]*]|"[^"\n]*"|'[^'\n]*')""", text):
-        changed = text[: line.start(1)] + written + text[line.end(1) :]
-        # The line may be part of a text. Changing it could then put settings in force that a restore has not checked.
-        with suppress(tomllib.TOMLDecodeError):
-            if tomllib.loads(changed) == expected:
-                return changed
-    return text
+    return set_setting(text, ("relay", "own_senders_only"), is_wanted)
 
 
 def set_autoconfig_domains(text: str, domains: Sequence[str]) -> str:
-    """Return the text of a configuration with other `autoconfig_domains`, if it has that setting in one line."""
-    return _change_setting(text, ("tls", "letsencrypt", "autoconfig_domains"), list(domains))
+    """Return the text of a configuration with other `autoconfig_domains`."""
+    return set_setting(text, ("tls", "letsencrypt", "autoconfig_domains"), list(domains))
 
 
 def add_autoconfig_domain(text: str, configuration: Configuration, domain: str) -> str:
-    """Return the text of a configuration with a further domain, if it has `autoconfig_domains` in one line."""
+    """Return the text of a configuration with a further domain, if it has the setting `autoconfig_domains`."""
     ordered = configuration.active_letsencrypt
     if ordered is None or f"autoconfig.{domain}" in ordered.names:
+        return text
+    # A host without the setting may have no server for these names.
+    if "autoconfig_domains" not in tomllib.loads(text).get("tls", {}).get("letsencrypt", {}):
         return text
     return set_autoconfig_domains(text, [*ordered.autoconfig_domains, domain])
 
 
 def rename_host(text: str, configuration: Configuration, site: MailSite) -> str:
-    """Return the text of a configuration with the site's host name in each setting that has the former one.
-
-    Raises `ConfigurationInvalid` if one of them has a form that cannot be changed.
-    """
+    """Return the text of a configuration with the site's host name in each setting that has the former one."""
     former, ordered = configuration.process.hostname, configuration.active_letsencrypt
     if former in (None, site.hostname):
         return text
@@ -340,9 +296,7 @@ def rename_host(text: str, configuration: Configuration, site: MailSite) -> str:
         if server.hostname == former:
             values["servers", server.name, "hostname"] = site.hostname
     for keys, value in values.items():
-        if text == (text := _change_setting(text, keys, value)):
-            advice = f"write it in one line, as `{keys[-1]} = ...` in [{'.'.join(keys[:-1])}], and run this again"
-            raise ConfigurationInvalid([f"{site.config}: {'.'.join(keys)} must name {site.hostname}: {advice}"])
+        text = set_setting(text, keys, value)
     return text
 
 
@@ -377,11 +331,11 @@ def list_missing_for_web_server(configuration: Configuration) -> list[str]:
 def _list_order_settings(site: MailSite) -> Iterator[tuple[str, str]]:
     """Yield the settings for hosts of mail domains, and for another authority than Let's Encrypt, in TOML."""
     if site.autoconfig_domains:
-        yield "autoconfig_domains", _format_list(site.autoconfig_domains)
+        yield "autoconfig_domains", format_list(site.autoconfig_domains)
     if site.directory_url != DIRECTORY:
-        yield "directory_url", _format_toml(site.directory_url)
+        yield "directory_url", format_string(site.directory_url)
     if site.ca_file is not None:
-        yield "ca_file", _format_toml(site.ca_file)
+        yield "ca_file", format_string(site.ca_file)
 
 
 def is_own_text(text: str, site: MailSite, sockets: Path) -> bool:
@@ -436,16 +390,6 @@ def find_certificate_files(configuration: Configuration, hostname: str) -> tuple
     return CERTIFICATE_FILE, KEY_FILE
 
 
-def _format_list(values: Sequence[str]) -> str:
-    return f"[{', '.join(map(_format_toml, values))}]"
-
-
-@cache
-def _format_toml(value: object) -> str:
-    """Return a value as a TOML string."""
-    return toml.dumps({"x": str(value)}).removeprefix("x = ").strip()
-
-
 def find_missing(configuration: Configuration, site: MailSite, sockets: Path) -> list[str]:
     """Return the sections and settings that a configuration lacks for quickstart."""
     addresses = {server.type: set[str]() for server in configuration.list_started_servers()}
@@ -466,5 +410,5 @@ def find_missing(configuration: Configuration, site: MailSite, sockets: Path) ->
     if ordered is None and configuration.tls.cert_file != CERTIFICATE_FILE:
         missing.append(f'[tls] cert_file = "{CERTIFICATE_FILE}", which Postfix shows too')
     if ordered is not None and (ordered.directory_url, ordered.ca_file) != (site.directory_url, site.ca_file):
-        missing.append(f"[tls.letsencrypt] directory_url = {_format_toml(site.directory_url)}")
+        missing.append(f"[tls.letsencrypt] directory_url = {format_string(site.directory_url)}")
     return missing

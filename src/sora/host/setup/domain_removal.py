@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from sora.config.model import Configuration
-from sora.core.errors import Impossible
+from sora.core.errors import ConfigurationInvalid, Impossible
 from sora.host.setup import configuration, dkim_keys, host
 from sora.host.setup.answers import list_spellings
 from sora.host.setup.files import TextFile
@@ -62,12 +62,12 @@ def remove_domain(domain: str, in_force: Configuration, config: Path | None, roo
     if config is None or ordered is None or domain not in ordered.autoconfig_domains:
         return
     others = [name for name in ordered.autoconfig_domains if name != domain]
-    text = configuration.set_autoconfig_domains(config.read_text("utf-8"), others)
-    file = TextFile(path=config, text=text, keeps_access=True)
-    if not file.has_changes():
+    try:
+        text = configuration.set_autoconfig_domains(config.read_text("utf-8"), others)
+    except ConfigurationInvalid:
         yield f"remove {domain} from autoconfig_domains in {config} yourself, and reload sora"
         return
-    file.write_file()
+    TextFile(path=config, text=text, keeps_access=True).write_file()
     yield f"removed {domain} from autoconfig_domains in {config}"
     if host.has_systemd():
         host.run_program("systemctl", "try-reload-or-restart", "sora")

@@ -336,7 +336,7 @@ def _plan_configuration(
     if standing_text is not None:
         parts = attrs.evolve(parts, has_sharing=configuration.SHARING_TEXT in standing_text)
     our_text = configuration.set_report_address(configuration.make_text(site, sockets, parts), site)
-    ours = TextFile(path=site.config, text=configuration.set_own_senders(our_text, site, bool(own_senders_only)))
+    ours = TextFile(path=site.config, text=configuration.set_own_senders(our_text, bool(own_senders_only)))
     our_settings = parse_configuration(ours.text, site.config, secrets=SecretRequirement.WHEN_NEEDED)
     if standing_text is None or is_own:
         return ours, our_settings, []
@@ -344,7 +344,7 @@ def _plan_configuration(
     completed = configuration.add_milter(standing_text, standing, sockets)
     completed = configuration.add_autoconfig_domain(completed, standing, site.domain)
     completed = configuration.set_report_address(completed, site)
-    completed = configuration.set_own_senders(completed, site, bool(own_senders_only))
+    completed = configuration.set_own_senders(completed, bool(own_senders_only))
     completed = configuration.add_system_postgresql(completed) if leaves_wheel else completed
     standing = parse_configuration(completed, site.config, secrets=SecretRequirement.WHEN_NEEDED)
     lacking = configuration.find_missing(standing, site, sockets)

@@ -133,6 +133,7 @@ class ArchiveTests(SourcesCase):
         return data.getvalue()
 
     def test_import_unpacks_compressed_files_and_archives(self) -> None:
+        require("lz4")
         import lz4.frame
         import zstandard
 

@@ -21,6 +21,7 @@ from sora.migration.maildir import (
 from sora.migration.maildir.folder_names import FolderLayout, decode_folder, encode_mailbox
 from sora.migration.safe_files import PathUnreadable
 from sora.storage.interfaces.grants import AclEntry
+from tests.support.needs import require
 
 FILE = "1700000000.M123456P99.host,S=12,W=13"
 
@@ -223,6 +224,7 @@ class CompressionTests(SynchronousTestCase):
                 compressed.unpack_message(data, most)
 
     def test_dovecot_lz4_message_is_decompressed(self) -> None:
+        require("lz4")
         from lz4 import block
 
         chunks = [block.compress(part, store_size=False) for part in (self.text[:3000], self.text[3000:])]
