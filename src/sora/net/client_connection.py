@@ -614,10 +614,11 @@ class ClientConnectionFactory(Factory, Generic[G]):
     """Creates the connections of one server, and closes them when it stops."""
 
     noisy = False
+    protocol: Callable[..., G]
+    """The class of the connections, which a subclass names."""
 
-    def __init__(self, make_connection: Callable[[Any], G], services: Any) -> None:
-        """`make_connection` gets the services: an attrs class with `connection_limits`."""
-        self._make_connection = make_connection
+    def __init__(self, services: Any) -> None:
+        """`services` is an attrs class with `connection_limits`."""
         self.services = services
         self.connections: set[G] = set()
         """All open connections, also those that were not admitted."""
@@ -634,8 +635,12 @@ class ClientConnectionFactory(Factory, Generic[G]):
         connection_limits.adopt(services.connection_limits)
         self.services = attrs.evolve(services, connection_limits=connection_limits)
 
+    def make_connection(self) -> G:
+        """Return a new connection with the present services."""
+        return self.protocol(self.services)
+
     def buildProtocol(self, addr: IAddress | None) -> G:
-        connection = self._make_connection(self.services)
+        connection = self.make_connection()
         connection.server_factory = self
         self.connections.add(connection)
         return connection

@@ -267,8 +267,10 @@ def _format_outcome(target: DeliveryTarget, outcome: DeliveryOutcome) -> bytes:
 class LmtpFactory(ClientConnectionFactory[LmtpProtocol]):
     """The LMTP connections of one server."""
 
+    protocol = LmtpProtocol
+
     def __init__(self, services: LmtpServices) -> None:
-        super().__init__(LmtpProtocol, services)
+        super().__init__(services)
         self._deliveries_running = 0
 
     @property

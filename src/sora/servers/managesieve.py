@@ -1,7 +1,6 @@
 """The ManageSieve server (RFC 5804)."""
 
 from collections.abc import Awaitable, Callable
-from functools import partial
 from time import perf_counter
 from typing import Final
 
@@ -247,4 +246,7 @@ def _shorten_text(text: str) -> str:
     return text if len(text) <= _ERROR_TEXT_MAX else text[:_ERROR_TEXT_MAX].rpartition("\n")[0] + "\n…"
 
 
-ManageSieveFactory = partial(ClientConnectionFactory, ManageSieveProtocol)
+class ManageSieveFactory(ClientConnectionFactory[ManageSieveProtocol]):
+    """The connections of one ManageSieve server."""
+
+    protocol = ManageSieveProtocol

@@ -401,8 +401,10 @@ def _parse_quick_line(
 class Pop3Factory(ClientConnectionFactory[Pop3Protocol]):
     """The connections of one server, and the deletions that are still running."""
 
+    protocol = Pop3Protocol
+
     def __init__(self, services: Pop3Services) -> None:
-        super().__init__(Pop3Protocol, services)
+        super().__init__(services)
         self._deletions_running = 0
 
     @property

@@ -163,7 +163,7 @@ class ClientConnectionTests(SynchronousTestCase):
         settings = {"max_connections": 3, "idle_timeout": 600.0, "gate": gate, **connection_limits}
         self.connection_limits = ConnectionLimits(protocol="toy", wheel=TimerWheel(self.clock), **settings)
         connection_limits = self.connection_limits
-        return ClientConnectionFactory(lambda services: Toy(connection_limits), None)
+        return ClientConnectionFactory.forProtocol(Toy, connection_limits)
 
     def connect(
         self, peer: Any = LOCAL, origin: ForwardedOrigin | None = None, *, secure: bool = False

@@ -44,7 +44,6 @@ from sora.mail.delivery.recipient_admission import RecipientAdmission
 from sora.mail.delivery.recipient_lookup import resolve_recipients
 from sora.mail.mailbox.mailboxes import MailboxUseCases
 from sora.mail.selected.maildrop import Maildrops
-from sora.net.client_connection import ClientConnectionFactory
 from sora.observe.tenant_metrics import TENANTS, TenantMetricSettings
 from sora.protocols.imap import acl_parse
 from sora.protocols.imap.commands import JMAP_ACCESS
@@ -116,14 +115,14 @@ class MailListeners(ProxyListeners):
         )
         self.cell_routes = None if storage.cells is None else storage.cells.router
         self._inbox_locks = PostgresLocks(store.pool.settings, reactor)
-        self.imap: list[ClientConnectionFactory[Any]] = []
+        self.imap: list[ImapFactory] = []
         self.lmtp: list[LmtpFactory] = []
-        self.managesieve: list[ClientConnectionFactory[Any]] = []
+        self.managesieve: list[ManageSieveFactory] = []
         self.pop3: list[Pop3Factory] = []
-        self.socketmap: list[ClientConnectionFactory[Any]] = []
-        self.policy: list[ClientConnectionFactory[Any]] = []
-        self.milter: list[ClientConnectionFactory[Any]] = []
-        self.dovecot_auth: list[ClientConnectionFactory[Any]] = []
+        self.socketmap: list[SocketmapFactory] = []
+        self.policy: list[PolicyFactory] = []
+        self.milter: list[MilterFactory] = []
+        self.dovecot_auth: list[DovecotAuthFactory] = []
         self.user_apis: dict[str, UserApiFactory] = {}
         self._sending_memory = SendingMemory()
         self.server_kinds |= {

@@ -6,7 +6,6 @@ The Twisted protocol of a connection is `ImapSession` (`session.py`), which pass
 
 import math
 from collections.abc import Awaitable, Coroutine
-from functools import partial
 from time import perf_counter
 from typing import Any, Final
 
@@ -280,5 +279,12 @@ def _uses_sequence_numbers(command: object) -> bool:
 
 
 _DISPATCH: Final = CommandDispatch(COMMANDS, handle_event, answer_quick_command)
-ImapFactory = partial(ClientConnectionFactory, partial(ImapSession, dispatch=_DISPATCH))
-"""Called with a server's services, returns the Twisted factory that builds an `ImapSession` for each connection."""
+
+
+class ImapFactory(ClientConnectionFactory[ImapSession]):
+    """The sessions of one IMAP server."""
+
+    protocol = ImapSession
+
+    def make_connection(self) -> ImapSession:
+        return self.protocol(self.services, _DISPATCH)

@@ -2,7 +2,6 @@
 
 import os
 import secrets
-from functools import partial
 from itertools import count
 from typing import Final
 
@@ -186,4 +185,7 @@ class DovecotAuthProtocol(QuestionProtocol[Event]):
             self.stop()
 
 
-DovecotAuthFactory = partial(ClientConnectionFactory, DovecotAuthProtocol)
+class DovecotAuthFactory(ClientConnectionFactory[DovecotAuthProtocol]):
+    """The connections of one server for Dovecot's authentication protocol."""
+
+    protocol = DovecotAuthProtocol

@@ -2,7 +2,6 @@
 
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable
-from functools import partial
 from typing import Final, TypeVar
 
 import attrs
@@ -120,7 +119,10 @@ class SocketmapProtocol(QuestionProtocol[Event]):
         return NOT_FOUND if data is None else format_found(data)
 
 
-SocketmapFactory = partial(ClientConnectionFactory, SocketmapProtocol)
+class SocketmapFactory(ClientConnectionFactory[SocketmapProtocol]):
+    """The connections of one socketmap server."""
+
+    protocol = SocketmapProtocol
 
 
 _NO_OBJECTION: Final = format_action("DUNNO")
@@ -190,4 +192,7 @@ class PolicyProtocol(QuestionProtocol[PolicyEvent]):
         journal.record_refusal(sender, question.recipient, error, peer=peer, protocol=protocol, holder=holder)
 
 
-PolicyFactory = partial(ClientConnectionFactory, PolicyProtocol)
+class PolicyFactory(ClientConnectionFactory[PolicyProtocol]):
+    """The connections of one policy server."""
+
+    protocol = PolicyProtocol

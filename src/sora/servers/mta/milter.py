@@ -1,7 +1,6 @@
 """The server by which Postfix lets users' mail pass the outgoing gate, and learns which mail to sign."""
 
 import re
-from functools import partial
 from typing import Final
 
 import attrs
@@ -255,4 +254,7 @@ class MilterProtocol(QuestionProtocol[Event]):
             self._services.journal.record_submission(submitted, error)
 
 
-MilterFactory = partial(ClientConnectionFactory, MilterProtocol)
+class MilterFactory(ClientConnectionFactory[MilterProtocol]):
+    """The connections of one milter."""
+
+    protocol = MilterProtocol

@@ -9,7 +9,6 @@ trusted networks.
 import json
 import re
 from base64 import b64decode, urlsafe_b64decode
-from functools import partial
 from typing import Final
 
 import attrs
@@ -347,4 +346,7 @@ def _format_error(status: int, text: str) -> bytes:
     ).encode() + body
 
 
-HttpProxyFactory = partial(ClientConnectionFactory, HttpProxyConnection)
+class HttpProxyFactory(ClientConnectionFactory[HttpProxyConnection]):
+    """The connections of one HTTP proxy."""
+
+    protocol = HttpProxyConnection

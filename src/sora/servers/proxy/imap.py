@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Awaitable, Callable, Sequence
-from functools import lru_cache, partial
+from functools import lru_cache
 from typing import Any, Final
 
 import attrs
@@ -353,4 +353,7 @@ _COMMAND_COUNTERS: Final[dict[bytes, Any]] = {
 _LOGIN_COUNTER: Final = _COMMAND_COUNTERS[b"LOGIN"]
 
 
-ImapProxyFactory = partial(ClientConnectionFactory, ImapProxyConnection)
+class ImapProxyFactory(ClientConnectionFactory[ImapProxyConnection]):
+    """The connections of one IMAP proxy."""
+
+    protocol = ImapProxyConnection

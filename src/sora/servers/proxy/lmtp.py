@@ -4,7 +4,6 @@ A message is forwarded while it arrives: only the part that the slowest backend 
 """
 
 from collections.abc import Awaitable, Callable, Sequence
-from functools import partial
 from itertools import compress
 from typing import Final
 
@@ -413,4 +412,7 @@ def _is_accepted(answer: bytes) -> bool:
     return answer.startswith(b"25")
 
 
-LmtpProxyFactory = partial(ClientConnectionFactory, LmtpProxyConnection)
+class LmtpProxyFactory(ClientConnectionFactory[LmtpProxyConnection]):
+    """The connections of one LMTP proxy."""
+
+    protocol = LmtpProxyConnection

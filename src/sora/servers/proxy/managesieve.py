@@ -1,7 +1,6 @@
 """The ManageSieve proxy: handles commands until the sign-in, and forwards everything afterwards (RFC 5804)."""
 
 import re
-from functools import partial
 from typing import Final
 
 from sora.core.errors import AuthenticationFailed, SoraError
@@ -246,4 +245,7 @@ class ManageSieveProxyConnection(SteppedProxyConnection[Event], ManageSieveConne
         return bye("your scripts cannot be reached for the moment, please reconnect", "TRYLATER")
 
 
-ManageSieveProxyFactory = partial(ClientConnectionFactory, ManageSieveProxyConnection)
+class ManageSieveProxyFactory(ClientConnectionFactory[ManageSieveProxyConnection]):
+    """The connections of one ManageSieve proxy."""
+
+    protocol = ManageSieveProxyConnection

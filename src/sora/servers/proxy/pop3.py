@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Awaitable, Callable
-from functools import lru_cache, partial
+from functools import lru_cache
 from typing import Final
 
 from sora.core.errors import AuthenticationFailed, AuthorizationFailed, Impossible, SoraError
@@ -353,4 +353,7 @@ _HANDLERS: Final[dict[str, Callable[..., Awaitable[None]]]] = {
 _COMMAND_COUNTERS: Final = {name: metrics.POP3_COMMANDS.labels(name) for name in _HANDLERS}
 
 
-Pop3ProxyFactory = partial(ClientConnectionFactory, Pop3ProxyConnection)
+class Pop3ProxyFactory(ClientConnectionFactory[Pop3ProxyConnection]):
+    """The connections of one POP3 proxy."""
+
+    protocol = Pop3ProxyConnection
