@@ -4,7 +4,7 @@ import json
 import re
 import sys
 from array import array
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from enum import Enum
 from functools import cache
 from ipaddress import IPv4Network, IPv6Network
@@ -92,9 +92,10 @@ def read_packed_columns(uids: Any, flags: Any, modseqs: Any, keywords: Any) -> P
     )
 
 
-def make_body_ref(row: "tuple[Any, ...]") -> BodyRef:
+def make_body_ref(row: Sequence[Any]) -> BodyRef:
     """Return a body reference from the columns id, hash, size, object_key and stored."""
-    return BodyRef(id=BodyId(row[0]), hash=bytes(row[1]), size=row[2], object_key=row[3], staged=not row[4])
+    id, hash, size, object_key, is_stored, *_ = row
+    return BodyRef(id=BodyId(id), hash=bytes(hash), size=size, object_key=object_key, staged=not is_stored)
 
 
 def clean_text(text: str) -> str:

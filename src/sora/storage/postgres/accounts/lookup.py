@@ -2,41 +2,37 @@
 
 # ruff: noqa: S608  the pieces are constants of this file
 
-import json
 import math
-from collections.abc import Callable, Collection, Iterable, Sequence
-from ipaddress import ip_network
-from typing import Any, Final, TypeVar
+from collections.abc import Callable, Collection, Sequence
+from typing import Final, TypeVar
 
 import attrs
 from twisted.internet.defer import Deferred, succeed
 
 from sora.aio import returns_deferred
-from sora.core.account_states import AccountKind, derive_state
-from sora.core.errors import AccountMoved, NoSuchAccount
+from sora.core.errors import NoSuchAccount
 from sora.core.events import get_account_feed_id
-from sora.core.ids import AccountId, MailboxId, PermanentId
-from sora.core.organisation_states import OrganisationState, describe_lock, format_states
+from sora.core.ids import AccountId, PermanentId
+from sora.core.organisation_states import format_states
 from sora.core.quota import QuotaRoom
 from sora.storage.interfaces.accounts import (
     AccountLocation,
     AccountRow,
-    AccountStatus,
     AddressLookup,
-    CredentialKind,
     LoginAccount,
     RecipientRow,
-    StoredCredentialHash,
     make_inherited_error,
 )
-from sora.storage.interfaces.scripts import ActiveScript
-from sora.storage.interfaces.single_sign_on import LinkPurpose, ProviderLink
-from sora.storage.interfaces.vacations import VacationRow
+from sora.storage.interfaces.single_sign_on import ProviderLink
 from sora.storage.lookup_wrapper import LookupWrapper
-from sora.storage.postgres.accounts.forward_columns import parse_forward
+from sora.storage.postgres.accounts.lookup_rows import (
+    LOGIN_LOOKUP,
+    RECIPIENT_LOOKUP,
+    make_login_account,
+    make_recipient,
+)
 from sora.storage.postgres.answer_cache import AnswerCache
 from sora.storage.postgres.audit_trail import PostgresAuditTrail
-from sora.storage.postgres.connection.adapter import Rows
 from sora.storage.postgres.connection.batch import RequestBatcher
 from sora.storage.postgres.connection.database_client import DatabaseClient
 from sora.storage.postgres.connection.statement import SqlStatement, format_integers
@@ -48,90 +44,8 @@ Layer = TypeVar("Layer", bound=AddressLookup)
 _IS_SERVED: Final = f"""
 coalesce((SELECT state IN {format_states(lambda rules: rules.is_served)} FROM find_organisation({{}})), true)
 """
-_STATES: Final = {None: OrganisationState.ACTIVE} | {state.value: state for state in OrganisationState}
-"""A purged account and an awaited address may have no organisation."""
-_IS_MOVED: Final = "(SELECT true FROM held_accounts AS k WHERE k.account_id = x.id AND k.state <> 'draining')"
-_RESOLVED: Final = "(SELECT resolve_address({asked}))"
-"""The subquery keeps the planner from calling the function too."""
-_FOR_EACH_ADDRESS: Final = """
-SELECT found.* FROM unnest((SELECT %(addresses)s::text[])) AS asked (address) CROSS JOIN LATERAL ({} OFFSET 0) AS found
-"""
-
-
-class _ByAddress:
-    """A lookup by address, as one statement for a single address and another for several.
-
-    Several addresses are looked up one by one, from an array that a subquery hides. PostgreSQL would plan `= ANY` each
-    time, which takes much longer than running it.
-    """
-
-    def __init__(self, text: str) -> None:
-        """`text` has `{asked}` for the address, `{named}` to compare with it, and `{is_moved}` as its last column."""
-        text = text.replace("{is_moved}", _IS_MOVED).replace("{named}", f"= {_RESOLVED}")
-        self.for_one = SqlStatement(text.replace("{asked}", "%(address)s::text"))
-        self._for_several = SqlStatement(_FOR_EACH_ADDRESS.format(text.replace("{asked}", "asked.address")))
-
-    async def fetch(self, database: DatabaseClient, addresses: Iterable[str]) -> Rows:
-        """Return the rows for some addresses. Raises `AccountMoved` if this cell must not serve one of them."""
-        different = list(dict.fromkeys(addresses))
-        if len(different) == 1:
-            rows = await database.fetch(self.for_one, {"address": different[0]})
-        else:
-            rows = await database.fetch(self._for_several, {"addresses": different})
-        for row in rows:
-            if row[-1]:
-                raise AccountMoved("the account is moving to another cell, or has moved")
-        return rows
-
-
-_LOGIN: Final = _ByAddress("""
-SELECT {asked}, x.id, p.address, CASE WHEN a.is_given_up AND x.status = 'active' THEN 'suspended' ELSE x.status END,
-       c.ids, c.hashes, c.scrams, c.bounds,
-       NOT EXISTS (SELECT FROM mailboxes WHERE account_id = x.id AND name <> 'INBOX'), c.lasts, x.backend,
-       greatest(extract(epoch FROM x.paused_until - now()), 0)::float8,
-       EXISTS (SELECT FROM second_factors WHERE account_id = x.id)
-       OR (SELECT true FROM second_factor_domains WHERE domain = split_part(p.address, '@', 2)) IS NOT NULL,
-       x.permanent_id::text, x.sign_in_generation, coalesce(extract(epoch FROM x.disconnected_at), 0)::float8,
-       (SELECT is_list FROM forwards WHERE account_id = x.id),
-       ARRAY(SELECT ARRAY[purpose, issuer, subject] FROM provider_links WHERE account_id = x.id),
-       (SELECT true FROM passwordless_domains WHERE domain = split_part(p.address, '@', 2)), x.kind,
-       o.state, o.contact, x.status_before_lock, {is_moved}
-  FROM addresses AS a
-  JOIN accounts AS x ON x.id = a.account_id
-  JOIN addresses AS p ON p.account_id = a.account_id AND p.is_primary
-  LEFT JOIN LATERAL (SELECT * FROM find_organisation(p.address) OFFSET 0) AS o ON true
-  CROSS JOIN LATERAL (
-       SELECT array_agg(id ORDER BY id) AS ids, array_agg(hash ORDER BY id) AS hashes,
-              array_agg(scram ORDER BY id) AS scrams, extract(epoch FROM min(expires_at) - now())::float8 AS lasts,
-              (json_object_agg(id, json_build_array(kind, name, protocols, networks))
-                 FILTER (WHERE kind <> 'main' OR protocols <> '{}' OR networks <> '{}'))::text AS bounds
-         FROM secrets WHERE account_id = x.id AND (expires_at IS NULL OR expires_at > now())) AS c
- WHERE a.address {named}
-""")
-WARM_UP_STATEMENTS: Final = ((_LOGIN.for_one, {"address": ""}),)
+WARM_UP_STATEMENTS: Final = ((LOGIN_LOOKUP.for_one, {"address": ""}),)
 _SALT_KEY: Final = SqlStatement("SELECT value FROM keys WHERE name = 'scram salts'")
-_RECIPIENTS: Final = _ByAddress("""
-SELECT {asked}, x.id, p.address, x.status, b.id, s.name, s.hash, v.subject, v.text, v.html, v.days,
-       v.starts_at > now(), (SELECT read_forward(f.account_id, true) FROM forwards AS f WHERE f.account_id = x.id),
-       x.permanent_id::text, a.is_given_up, x.kind, (SELECT true FROM holds WHERE account_id = x.id),
-       x.refuses_mail AND x.status = 'suspended', o.id::text, o.state,
-       CASE WHEN a.is_primary THEN o.state ELSE (SELECT state FROM find_organisation(a.address)) END,
-       o.max_recipients IS NOT NULL, {is_moved}
-  FROM addresses AS a
-  JOIN accounts AS x ON x.id = a.account_id
-  JOIN addresses AS p ON p.account_id = a.account_id AND p.is_primary
-  JOIN mailboxes AS b ON b.account_id = x.id AND b.name = 'INBOX'
-  LEFT JOIN LATERAL (SELECT * FROM find_organisation(p.address) OFFSET 0) AS o ON true
-  LEFT JOIN scripts AS s ON s.account_id = x.id AND s.active
-  LEFT JOIN vacations AS v ON v.account_id = x.id AND v.enabled AND (v.ends_at IS NULL OR v.ends_at > now())
- WHERE a.address {named} AND x.status <> 'deleted'
- UNION ALL
-SELECT {asked}, 0, address, 'active', 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, '', true, 'person',
-       false, false, NULL, NULL, NULL, false, NULL::boolean
-  FROM awaited_addresses AS w
- WHERE w.address {named}
-   AND NOT EXISTS (SELECT FROM addresses JOIN mailboxes USING (account_id) WHERE address = w.address AND name = 'INBOX')
-""")
 ACCOUNT_ROWS: Final = """
 SELECT x.id, p.address,
        ARRAY(SELECT address FROM addresses WHERE account_id = x.id AND NOT is_primary ORDER BY address),
@@ -242,30 +156,7 @@ class DatabaseLookup:
         return self._logins.add(clean_text(address))
 
     async def _send_logins(self, addresses: list[str]) -> list[LoginAccount | None]:
-        rows = await _LOGIN.fetch(self._database, addresses)
-        logins = {
-            row[0]: LoginAccount(
-                AccountId(row[1]),
-                row[2],
-                AccountStatus(row[3]),
-                _apply_rules(_make_credentials(*row[4:8]), has_second_factor=row[12], is_passwordless=bool(row[18])),
-                has_only_inbox=row[8],
-                expires_in=math.inf if row[9] is None else row[9],
-                backend=row[10],
-                paused_for=row[11],
-                permanent_id=row[13],
-                generation=row[14],
-                sign_ins_ended_at=row[15],
-                is_list=bool(row[16]),
-                provider_links=tuple([ProviderLink(LinkPurpose(purpose), *user) for purpose, *user in row[17]]),
-                kind=AccountKind(row[19]),
-            )
-            for row in rows
-        }
-        for row in rows:
-            state, contact, status_before_lock = row[20:23]
-            if status_before_lock or not _STATES[state].rules.signs_in:
-                logins[row[0]] = _apply_lock(logins[row[0]], status_before_lock, contact)
+        logins = {row.asked: make_login_account(row) for row in await LOGIN_LOOKUP.fetch(self._database, addresses)}
         return [logins.get(address) for address in addresses]
 
     def find_recipients(self, addresses: Sequence[str]) -> "Deferred[dict[str, RecipientRow]]":
@@ -278,36 +169,12 @@ class DatabaseLookup:
         different = list(dict.fromkeys(address for addresses in asked for address in addresses))
         before = {address: self._cached_recipients.mark_scope(address) for address in different}
         recipients = {}
-        for row in await _RECIPIENTS.fetch(self._database, different):
-            account, is_absent = AccountId(row[1]), row[7] is not None
-            kind = AccountKind(row[15])
-            state = _STATES[row[19]]
-            address_rules = _STATES[row[20]].rules
-            rules = state.rules
-            has_script = row[5] is not None and derive_state(row[3], kind).rules.runs_filters
-            recipient = recipients[row[0]] = RecipientRow(
-                account,
-                row[2],
-                AccountStatus(row[3]),
-                MailboxId(row[4]),
-                ActiveScript(row[5], bytes(row[6])) if has_script else None,
-                VacationRow(subject=row[7], text=row[8], html=row[9], days=row[10])
-                if is_absent and not row[11] and rules.sends_mail
-                else None,
-                forward=None if row[12] is None else parse_forward(row[12]),
-                permanent_id=row[13],
-                is_given_up=row[14],
-                kind=kind,
-                is_on_hold=bool(row[16]),
-                refuses_mail=row[17] or not (rules.takes_mail and address_rules.takes_mail),
-                organisation=row[18],
-                organisation_state=state,
-                is_served=address_rules.is_served,
-                has_organisation_limit=row[21],
-            )
-            if account and not is_absent and recipient.forward is None:
+        for row in await RECIPIENT_LOOKUP.fetch(self._database, different):
+            recipient = recipients[row.asked] = make_recipient(row)
+            if row.account and row.reply_subject is None and recipient.forward is None:
                 # An automatic reply begins and ends without a notification, and so does a member of a forward.
-                self._cached_recipients.store(row[0], ((get_account_feed_id(account), 0),), before[row[0]], recipient)
+                scope = ((get_account_feed_id(row.account), 0),)
+                self._cached_recipients.store(row.asked, scope, before[row.asked], recipient)
         return [{address: recipients[address] for address in addresses if address in recipients} for addresses in asked]
 
     def has_domain(self, domain: str) -> "Deferred[bool]":
@@ -432,43 +299,3 @@ class PostgresSignIns(SqlStore, LookupWrapper):
 async def _find_former_holder(database: DatabaseClient, address: str) -> str | None:
     rows = await database.fetch(_FORMER_HOLDER, {"address": clean_text(address)})
     return rows[0][0] if rows else None
-
-
-def _apply_lock(login: LoginAccount, status_before_lock: str | None, contact: str) -> LoginAccount:
-    """Return an account that the provider has locked, by itself or with its organisation."""
-    if login.status is AccountStatus.DELETED:
-        return login
-    would_sign_in = login.kind is AccountKind.PERSON and (status_before_lock or login.status.value) == "active"
-    notice = describe_lock("this account", contact) if would_sign_in else ""
-    return attrs.evolve(login, status=AccountStatus.SUSPENDED, lock_notice=notice)
-
-
-def _apply_rules(
-    credentials: tuple[StoredCredentialHash, ...], *, has_second_factor: bool, is_passwordless: bool
-) -> tuple[StoredCredentialHash, ...]:
-    if not (has_second_factor or is_passwordless):
-        return credentials
-    return tuple(
-        attrs.evolve(
-            credential,
-            has_second_factor=has_second_factor,
-            is_turned_off=is_passwordless and credential.kind is CredentialKind.MAIN,
-        )
-        for credential in credentials
-    )
-
-
-def _make_credentials(
-    ids: list[int] | None, hashes: list[str] | None, scrams: list[str | None] | None, bounds: str | None
-) -> tuple[StoredCredentialHash, ...]:
-    if ids is None or hashes is None or scrams is None:
-        return ()
-    if bounds is None:
-        return tuple([StoredCredentialHash(*columns) for columns in zip(ids, hashes, scrams, strict=True)])
-    bounds_by_id: dict[str, Any] = json.loads(bounds)
-    credentials = []
-    for id, hash, scram in zip(ids, hashes, scrams, strict=True):
-        kind, name, protocols, networks = bounds_by_id.get(str(id), ("main", "", (), ()))
-        among = tuple(map(ip_network, networks))
-        credentials.append(StoredCredentialHash(id, hash, scram, CredentialKind(kind), name, tuple(protocols), among))
-    return tuple(credentials)

@@ -210,4 +210,5 @@ class PostgresQuotas(SqlStore):
 
 
 def _make_usage(row: "tuple[Any, ...]") -> QuotaUsage:
-    return make_value(QuotaUsage, (make_value(QuotaLimits, row[:3]), *row[3:]))
+    *limits, storage, messages, mailboxes = row
+    return QuotaUsage(limits=make_value(QuotaLimits, limits), storage=storage, messages=messages, mailboxes=mailboxes)

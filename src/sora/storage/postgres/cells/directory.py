@@ -4,7 +4,8 @@
 
 import json
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from typing import Any, Final, TypeVar
+from datetime import datetime
+from typing import Any, Final, NamedTuple, TypeVar
 
 import psycopg2
 
@@ -29,7 +30,7 @@ from sora.storage.postgres.cells import account_register
 from sora.storage.postgres.cells.directory_schema import is_directory_outdated, migrate_directory
 from sora.storage.postgres.connection.adapter import Rows
 from sora.storage.postgres.connection.database_client import DatabaseClient, DatabaseTransaction
-from sora.storage.postgres.connection.statement import Parameters
+from sora.storage.postgres.connection.statement import NamedRowStatement, Parameters
 from sora.storage.postgres.rows import clean_text
 
 T = TypeVar("T")
@@ -145,9 +146,26 @@ SELECT d.domain, coalesce(o.storage, 0)::bigint, coalesce(o.messages, 0)::bigint
  WHERE d.domain IN (SELECT domain FROM domain_shares WHERE cell = %(cell)s)
     OR (d.has_quota AND EXISTS (SELECT FROM addresses WHERE domain = d.domain AND cell = %(cell)s))
 """
+
+
+class _MoveColumns(NamedTuple):
+    """A row with `_MOVE_COLUMNS`."""
+
+    id: int
+    subject: str
+    source: str
+    target: str
+    phase: str
+    details: str
+    started_at: datetime
+    updated_at: datetime
+    ended_at: datetime | None
+    silence: float
+
+
 _MOVE_COLUMNS: Final = (
     "id, subject, source, target, phase, details::text, started_at, updated_at, ended_at, "
-    "extract(epoch FROM now() - updated_at)::float8"
+    "extract(epoch FROM now() - updated_at)::float8 AS silence"
 )
 _BEGIN_MOVE: Final = f"""
 INSERT INTO moves (subject, source, target, phase) VALUES (%(subject)s, %(source)s, %(target)s, %(phase)s)
@@ -164,10 +182,13 @@ UPDATE moves SET phase = '{MovePhase.UNDONE}', ended_at = now()
  WHERE id = %(id)s AND ended_at IS NULL AND updated_at <= now() - make_interval(secs => %(seconds)s) RETURNING id
 """
 _IS_SWITCHED: Final = f"SELECT phase IN ('{MovePhase.SETTLING}', '{MovePhase.DONE}') FROM moves WHERE id = %(id)s"
-_MOVES: Final = f"""
+_MOVES: Final = NamedRowStatement(
+    f"""
 SELECT {_MOVE_COLUMNS} FROM moves
  WHERE subject = coalesce(%(subject)s, subject) AND (%(with_ended)s OR ended_at IS NULL) ORDER BY id DESC
-"""
+""",
+    row=_MoveColumns,
+)
 
 
 class PostgresCellDirectory:
@@ -351,13 +372,19 @@ class PostgresCellDirectory:
     async def exchange_shares(self, cell: str, shares: Sequence[DomainShare]) -> list[DomainShare]:
         rows = await self._change(_EXCHANGE_SHARES, {"cell": cell, "shares": format_shares(shares)})
         return [
-            DomainShare(row[0], row[1], row[2], QuotaLimits(storage=row[4], messages=row[5]) if row[3] else None)
-            for row in rows
+            DomainShare(
+                domain,
+                storage,
+                messages,
+                QuotaLimits(storage=storage_max, messages=messages_max) if has_quota else None,
+            )
+            for domain, storage, messages, has_quota, storage_max, messages_max in rows
         ]
 
     async def begin_move(self, subject: str, source: str, target: str, phase: str) -> MoveRow:
         values = {"subject": subject, "source": source, "target": target, "phase": str(phase)}
-        return _make_move((await self._change(_BEGIN_MOVE, values))[0])
+        [row] = await self._change(_BEGIN_MOVE, values)
+        return _make_move(_MoveColumns(*row))
 
     async def update_move(self, id: int, phase: str, details: Mapping[str, Any], *, has_ended: bool = False) -> bool:
         values = {"id": id, "phase": str(phase), "details": json.dumps(dict(details)), "has_ended": has_ended}
@@ -370,7 +397,8 @@ class PostgresCellDirectory:
         return bool(await self._change(_END_SILENT_MOVE, {"id": id, "seconds": seconds}))
 
     async def list_moves(self, *, subject: str | None = None, with_ended: bool = False) -> list[MoveRow]:
-        return [_make_move(row) for row in await self._fetch(_MOVES, {"subject": subject, "with_ended": with_ended})]
+        rows = await self._fetch(_MOVES.text, {"subject": subject, "with_ended": with_ended})
+        return [_make_move(row) for row in _MOVES.name_rows(rows)]
 
 
 def format_shares(shares: Sequence[DomainShare]) -> str:
@@ -390,5 +418,5 @@ def format_shares(shares: Sequence[DomainShare]) -> str:
     )
 
 
-def _make_move(row: Sequence[Any]) -> MoveRow:
-    return MoveRow(row[0], row[1], row[2], row[3], row[4], json.loads(row[5]), row[6], row[7], row[8], row[9])
+def _make_move(row: _MoveColumns) -> MoveRow:
+    return MoveRow(**row._asdict() | {"details": json.loads(row.details)})

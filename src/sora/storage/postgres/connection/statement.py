@@ -5,8 +5,8 @@
 import hashlib
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from itertools import pairwise
-from typing import Any, Final
+from itertools import pairwise, starmap
+from typing import Any, Final, Generic, TypeVar
 
 from sora.core.uidset import find_runs
 
@@ -16,6 +16,7 @@ _WORDS: Final = re.compile(r"(?s)\b(INSERT|UPDATE|DELETE|SELECT)\b(?:.*?\b(?:INT
 """Matches the verb and the first table of a statement."""
 
 Parameters = Mapping[str, Any]
+Row = TypeVar("Row", bound=tuple[Any, ...])
 
 
 class SqlStatement:
@@ -52,6 +53,23 @@ class SqlStatement:
         # text would include the values of the first execution, such as a message.
         preparation = f"DO $do$BEGIN EXECUTE $text$PREPARE {self.name} AS {body}$text$; END$do$"
         self.prepare = f"{preparation}; {self.execute}"
+
+
+class NamedRowStatement(SqlStatement, Generic[Row]):
+    """A statement whose wide rows are read by name.
+
+    `row` is a NamedTuple with a field for each column. A test compares the fields with the names in PostgreSQL.
+    """
+
+    __slots__ = ("row",)
+
+    def __init__(self, text: str, *, row: type[Row]) -> None:
+        super().__init__(text)
+        self.row = row
+
+    def name_rows(self, rows: Iterable[tuple[Any, ...]]) -> list[Row]:
+        """Return the statement's rows with names for their columns."""
+        return list(starmap(self.row, rows))
 
 
 def describe_operation(text: str) -> str:

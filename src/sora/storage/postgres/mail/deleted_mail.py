@@ -11,7 +11,6 @@ from sora.storage.interfaces.deleted_mail import DeletedMailboxRow
 from sora.storage.interfaces.model import MailboxRow
 from sora.storage.postgres.connection.statement import SqlStatement
 from sora.storage.postgres.mail.mailbox_rows import MAILBOX_COLUMNS, make_mailbox_row
-from sora.storage.postgres.rows import make_value
 from sora.storage.postgres.sql_store import SqlStore
 
 _MESSAGES_PER_STEP: Final = 5_000
@@ -41,8 +40,13 @@ class PostgresDeletedMail(SqlStore):
     async def list_source_mailboxes(self, account: AccountId, *, grace: float) -> list[DeletedMailboxRow]:
         rows = await self._database.fetch(_SOURCE_MAILBOXES, {"account": account, "grace": grace})
         return [
-            make_value(DeletedMailboxRow, (*row[:3], None if row[3] is None else make_mailbox_row(row[3:])))
-            for row in rows
+            DeletedMailboxRow(
+                source=source,
+                name=name,
+                deleted_at=deleted_at,
+                view_mailbox=None if view[0] is None else make_mailbox_row(view),
+            )
+            for source, name, deleted_at, *view in rows
         ]
 
     @returns_deferred

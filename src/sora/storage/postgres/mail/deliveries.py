@@ -4,13 +4,14 @@ import json
 import re
 from collections.abc import Sequence
 from contextlib import suppress
-from datetime import UTC
+from datetime import UTC, datetime
 from functools import cache
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from sora.aio import returns_deferred
 from sora.core.address import normalize_domain_name
 from sora.core.errors import AddressInvalid
+from sora.core.ids import AccountId, BodyId, MailboxId
 from sora.storage.interfaces.deliveries import (
     Delivery,
     DeliveryFate,
@@ -20,9 +21,9 @@ from sora.storage.interfaces.deliveries import (
     TracedDelivery,
 )
 from sora.storage.postgres.connection.binary import BinaryStatement, make_text_array
-from sora.storage.postgres.connection.statement import SqlStatement, format_integers
+from sora.storage.postgres.connection.statement import NamedRowStatement, SqlStatement, format_integers
 from sora.storage.postgres.days import rotate_days
-from sora.storage.postgres.rows import clean_text, make_value
+from sora.storage.postgres.rows import clean_text
 from sora.storage.postgres.sql_store import SqlStore
 
 _ADD: Final = BinaryStatement("""
@@ -64,13 +65,49 @@ _CONDITIONS: Final = {
     "until": "at < %(until)s",
     "before": "id < %(before)s",
 }
+
+
+class _TraceColumns(NamedTuple):
+    """A row of `_TRACE`. If the message was not removed, the last four columns are NULL."""
+
+    id: int
+    at: datetime
+    queue_id: str
+    message_id: str
+    sender: str
+    recipient: str
+    account_id: AccountId
+    address: str
+    peer: str
+    protocol: str
+    fate: str
+    uid_validity: int | None
+    uid: int | None
+    body_id: BodyId | None
+    reasons: list[str]
+    error: str
+    mailbox_id: MailboxId | None
+    author: str
+    original_recipient: str
+    members: list[str]
+    outgoing: str
+    reply: str
+    mailbox: str | None
+    places: str | None
+    removed_at: datetime | None
+    removed_by: str
+    removal_protocol: str
+    removal_session: str
+
+
 # Rows of earlier programs have only the UIDVALIDITY of their mailbox, which imported mailboxes can share.
 _TRACE: Final = """
 SELECT d.id, d.at, d.queue_id, d.message_id, d.sender, d.recipient, d.account_id, d.address, d.peer, d.protocol,
-       CASE WHEN d.fate = 'taken' AND d.outgoing <> '' THEN 'sent' ELSE d.fate END,
-       d.uid_validity, d.uid, d.body_id, string_to_array(d.reasons, E'\\n'), d.error, d.mailbox_id,
-       d.author, d.original_recipient, string_to_array(d.members, E'\\n'), d.outgoing, d.reply,
-       coalesce(b.name, f.name), p.places, t.expunged_at, t.who_address, t.protocol, t.session
+       CASE WHEN d.fate = 'taken' AND d.outgoing <> '' THEN 'sent' ELSE d.fate END AS fate,
+       d.uid_validity, d.uid, d.body_id, string_to_array(d.reasons, E'\\n') AS reasons, d.error, d.mailbox_id,
+       d.author, d.original_recipient, string_to_array(d.members, E'\\n') AS members, d.outgoing, d.reply,
+       coalesce(b.name, f.name) AS mailbox, p.places, t.expunged_at AS removed_at, t.who_address AS removed_by,
+       t.protocol AS removal_protocol, t.session AS removal_session
   FROM (SELECT * FROM deliveries{where} ORDER BY id DESC LIMIT %(limit)s) AS d
   LEFT JOIN LATERAL (SELECT min(x.id) AS id
                        FROM (SELECT id, account_id, uid_validity FROM mailboxes UNION ALL
@@ -95,10 +132,10 @@ _STORED_FATES: Final = {fate: fate.value for fate in DeliveryFate} | {DeliveryFa
 
 
 @cache
-def _make_trace_statement(named: tuple[str, ...]) -> SqlStatement:
+def _make_trace_statement(named: tuple[str, ...]) -> NamedRowStatement[_TraceColumns]:
     """Return the statement for a set of filters. A common statement would have one plan for all filters."""
     conditions = " AND ".join(_CONDITIONS[name] for name in named)
-    return SqlStatement(_TRACE.replace("{where}", f" WHERE {conditions}" if conditions else ""))
+    return NamedRowStatement(_TRACE.replace("{where}", f" WHERE {conditions}" if conditions else ""), row=_TraceColumns)
 
 
 class PostgresDeliveries(SqlStore):
@@ -161,7 +198,7 @@ class PostgresDeliveries(SqlStore):
             "senders": _make_sender_patterns(parameters.get("sender", "")),
             "limit": limit,
         }
-        return [_make_traced(row) for row in await self._database.fetch(statement, parameters)]
+        return [_make_traced(row) for row in statement.name_rows(await self._database.fetch(statement, parameters))]
 
 
 def _make_sender_patterns(sender: str) -> list[str]:
@@ -179,13 +216,37 @@ def _escape_pattern(text: str) -> str:
     return re.sub(r"[\\%_]", r"\\\g<0>", text.encode().lower().decode())
 
 
-def _make_traced(row: tuple[Any, ...]) -> TracedDelivery:
-    id, *delivery = row[:-6]
-    mailbox, places, *removed = row[-6:]
+def _make_traced(row: _TraceColumns) -> TracedDelivery:
+    delivery = Delivery(
+        at=row.at,
+        queue_id=row.queue_id,
+        message_id=row.message_id,
+        sender=row.sender,
+        recipient=row.recipient,
+        account=row.account_id,
+        address=row.address,
+        peer=row.peer,
+        protocol=row.protocol,
+        fate=DeliveryFate(row.fate),
+        uid_validity=row.uid_validity,
+        uid=row.uid,
+        body=row.body_id,
+        reasons=tuple(row.reasons),
+        error=row.error,
+        mailbox_id=row.mailbox_id,
+        author=row.author,
+        original_recipient=row.original_recipient,
+        members=tuple(row.members),
+        outgoing=row.outgoing,
+        reply=row.reply,
+    )
+    removal = None
+    if row.removed_at is not None:
+        removal = MessageRemoval(row.removed_at, row.removed_by, row.removal_protocol, row.removal_session)
     return TracedDelivery(
-        id=id,
-        delivery=make_value(Delivery, delivery),
-        mailbox=mailbox,
-        locations=tuple(MessageLocation(*location) for location in json.loads(places or "[]")),
-        removal=None if removed[0] is None else MessageRemoval(*removed),
+        id=row.id,
+        delivery=delivery,
+        mailbox=row.mailbox,
+        locations=tuple(MessageLocation(*location) for location in json.loads(row.places or "[]")),
+        removal=removal,
     )

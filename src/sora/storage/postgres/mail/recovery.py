@@ -4,14 +4,13 @@
 
 from array import array
 from collections.abc import Mapping, Sequence
-from typing import Any, Final
-
-import attrs
+from datetime import datetime
+from typing import Final, NamedTuple
 
 from sora.aio import returns_deferred
 from sora.core import limits
 from sora.core.errors import NoSuchAccount
-from sora.core.ids import AccountId, EmailId, MailboxId
+from sora.core.ids import AccountId, BodyId, EmailId, MailboxId
 from sora.storage.interfaces.model import Actor, FetchRow, PackedMessages
 from sora.storage.interfaces.recovery import (
     ALL_EXPUNGED,
@@ -22,7 +21,7 @@ from sora.storage.interfaces.recovery import (
     LostMessages,
     RestoreResult,
 )
-from sora.storage.postgres.connection.statement import SqlStatement, format_integers
+from sora.storage.postgres.connection.statement import NamedRowStatement, SqlStatement, format_integers
 from sora.storage.postgres.rows import clean_text, make_body_ref, make_value
 from sora.storage.postgres.sql_store import SqlStore
 
@@ -43,8 +42,33 @@ _WHERE: Final = """
    AND (%(boxes)s::bigint[] IS NULL
         OR (x.id, t.uid) IN (SELECT * FROM unnest(%(boxes)s::bigint[], %(uids)s::bigint[])))
 """
-_EXPUNGED: Final = SqlStatement(f"""
-SELECT t.mailbox_id, t.uid, t.email_id, t.body_id, b.envelope, t.name, b.subject, coalesce(s.fields ->> 'from', ''),
+
+
+class _ExpungedColumns(NamedTuple):
+    """A row of `_EXPUNGED`."""
+
+    mailbox_id: MailboxId
+    uid: int
+    email_id: EmailId
+    body_id: BodyId
+    envelope: memoryview
+    name: str
+    subject: str
+    sender: str
+    internal_date: datetime
+    size: int
+    expunged_at: datetime
+    who_account: AccountId | None
+    who_address: str
+    protocol: str
+    session: str
+    summary: memoryview | None
+
+
+_EXPUNGED: Final = NamedRowStatement(
+    f"""
+SELECT t.mailbox_id, t.uid, t.email_id, t.body_id, b.envelope, t.name, b.subject,
+       coalesce(s.fields ->> 'from', '') AS sender,
        t.internal_date, t.size, t.expunged_at, t.who_account, t.who_address, t.protocol, t.session, b.summary
   FROM (SELECT x.name, t.* {_CHOSEN} {_WHERE}
            AND (%(emails)s::bigint[] IS NULL OR t.email_id = ANY (%(emails)s))
@@ -52,11 +76,31 @@ SELECT t.mailbox_id, t.uid, t.email_id, t.body_id, b.envelope, t.name, b.subject
   JOIN bodies AS b ON b.id = t.body_id
   LEFT JOIN body_texts AS s ON s.body_id = b.id
  ORDER BY t.expunged_at DESC, t.mailbox_id, t.uid DESC
-""")
+""",
+    row=_ExpungedColumns,
+)
 _LOST: Final = SqlStatement(f"""
 SELECT x.id, x.name, count(*), sum(t.size)::bigint {_CHOSEN} {_WHERE} GROUP BY x.id, x.name ORDER BY x.name, x.id
 """)
-_MAILBOXES: Final = SqlStatement("""
+
+
+class _FormerMailboxColumns(NamedTuple):
+    """A row of `_MAILBOXES`."""
+
+    id: MailboxId
+    name: str
+    special_use: str | None
+    messages: int
+    size: int
+    deleted_at: datetime
+    who_account: AccountId | None
+    who_address: str
+    protocol: str
+    session: str
+
+
+_MAILBOXES: Final = NamedRowStatement(
+    """
 SELECT f.id, f.name, f.special_use, t.messages, t.size, f.deleted_at, f.who_account, f.who_address, f.protocol,
        f.session
   FROM former_mailboxes AS f
@@ -64,7 +108,9 @@ SELECT f.id, f.name, f.special_use, t.messages, t.size, f.deleted_at, f.who_acco
                       WHERE mailbox_id = f.id AND how = 'delete' AND restored_at IS NULL) AS t
  WHERE f.account_id = %(account)s AND f.restored_at IS NULL
  ORDER BY f.deleted_at DESC, f.id DESC
-""")
+""",
+    row=_FormerMailboxColumns,
+)
 _REOPENED: Final = SqlStatement("UPDATE former_mailboxes SET restored_at = now() WHERE id = %(mailbox)s")
 
 # The collector locks an account that it deletes.
@@ -115,14 +161,24 @@ class PostgresRecovery(SqlStore):
         rows = await self._database.fetch(
             _EXPUNGED, {**_make_conditions(account, choice), "limit": limit, "emails": email_array}
         )
-        return list(map(self._make_expunged, rows))
+        return list(map(self._make_expunged, _EXPUNGED.name_rows(rows)))
 
-    def _make_expunged(self, row: tuple[Any, ...]) -> ExpungedMessage:
-        message = make_value(ExpungedMessage, (*row[:11], Actor(*row[11:-1])))
-        if row[-1] is None:
-            return message
-        summary = self._policy.texts.summaries.decode(bytes(row[-1]))
-        return attrs.evolve(message, envelope=summary.envelope, sender=summary.sender.decode())
+    def _make_expunged(self, row: _ExpungedColumns) -> ExpungedMessage:
+        summary = None if row.summary is None else self._policy.texts.summaries.decode(bytes(row.summary))
+        return ExpungedMessage(
+            mailbox=row.mailbox_id,
+            uid=row.uid,
+            email=row.email_id,
+            body=row.body_id,
+            envelope=bytes(row.envelope) if summary is None else summary.envelope,
+            name=row.name,
+            subject=row.subject,
+            sender=row.sender if summary is None else summary.sender.decode(),
+            internal_date=row.internal_date,
+            size=row.size,
+            at=row.expunged_at,
+            by=Actor(row.who_account, row.who_address, row.protocol, row.session),
+        )
 
     @returns_deferred
     async def count_by_mailbox(self, account: AccountId, choice: ExpungedChoice = ALL_EXPUNGED) -> list[LostMessages]:
@@ -133,13 +189,16 @@ class PostgresRecovery(SqlStore):
     async def read_expunged_flags(self, mailbox: MailboxId) -> PackedMessages:
         rows = await self._database.fetch(_EXPUNGED_FLAGS, {"mailbox": mailbox})
         uids, flags, modseqs = (array(code, [row[column] for row in rows]) for column, code in enumerate("IBQ"))
-        return PackedMessages(uids, flags, modseqs, {row[0]: tuple(row[3]) for row in rows if row[3]})
+        return PackedMessages(uids, flags, modseqs, {uid: tuple(keywords) for uid, _, _, keywords in rows if keywords})
 
     @returns_deferred
     async def locate_expunged_bodies(self, mailbox: MailboxId, modseqs_by_uid: Mapping[int, int]) -> list[FetchRow]:
         uids, modseqs = format_integers(modseqs_by_uid), format_integers(set(modseqs_by_uid.values()))
         rows = await self._database.fetch(_EXPUNGED_BODIES, {"mailbox": mailbox, "uids": uids, "modseqs": modseqs})
-        return [FetchRow(row[0], internal_date=row[1], trace=bytes(row[2]), ref=make_body_ref(row[3:])) for row in rows]
+        return [
+            FetchRow(uid, internal_date=date, trace=bytes(trace), ref=make_body_ref(body))
+            for uid, date, trace, *body in rows
+        ]
 
     @returns_deferred
     async def restore(
@@ -171,7 +230,18 @@ class PostgresRecovery(SqlStore):
     @returns_deferred
     async def list_former_mailboxes(self, account: AccountId) -> list[FormerMailbox]:
         rows = await self._database.fetch(_MAILBOXES, {"account": account})
-        return [make_value(FormerMailbox, (*row[:6], Actor(*row[6:]))) for row in rows]
+        return [
+            FormerMailbox(
+                id=row.id,
+                name=row.name,
+                special_use=row.special_use,
+                messages=row.messages,
+                size=row.size,
+                at=row.deleted_at,
+                by=Actor(row.who_account, row.who_address, row.protocol, row.session),
+            )
+            for row in _MAILBOXES.name_rows(rows)
+        ]
 
     @returns_deferred
     async def set_hold(self, account: AccountId, reason: str | None) -> None:

@@ -4,7 +4,8 @@
 
 import json
 from collections.abc import Sequence
-from typing import Any, Final
+from datetime import datetime
+from typing import Any, Final, NamedTuple
 
 import attrs
 import psycopg2
@@ -27,21 +28,37 @@ from sora.storage.interfaces.submissions import (
 )
 from sora.storage.postgres.connection.binary import make_text_array
 from sora.storage.postgres.connection.database_client import DatabaseClient, DatabaseTransaction
-from sora.storage.postgres.connection.statement import SqlStatement, format_integers
+from sora.storage.postgres.connection.statement import NamedRowStatement, SqlStatement, format_integers
 from sora.storage.postgres.limit_warnings import warn_of_limit
 from sora.storage.postgres.mail.messages import PostgresMessages
 from sora.storage.postgres.mail.outbox import DELETE_OUTGOING, encode_dsn_options, queue_messages
 from sora.storage.postgres.rows import clean_text
 
+
+class _SubmittedColumns(NamedTuple):
+    """A row of `_SUBMIT`: the submission, and one of the changed mailboxes if there are any."""
+
+    id: int
+    send_at: datetime
+    mailbox: MailboxId | None
+    uid_validity: int
+    uid_next: int
+    highest_modseq: ModSeq
+
+
 # Also returns the mailboxes of the filing, whose statements come before this one in the same transaction.
-_SUBMIT: Final = """
+_SUBMIT: Final = NamedRowStatement(
+    """
 WITH made AS MATERIALIZED (
     SELECT submit_mail(%(account)s, %(identity)s, %(email)s, %(thread)s, %(envelope)s, %(delay)s::float8, %(sender)s,
                        %(recipients)s, %(wishes)s, %(head)s, %(skip)s, %(body)s, %(hourly_max)s) AS id
 )
-SELECT s.id, now() + make_interval(secs => %(delay)s::float8), b.id, b.uid_validity, b.uid_next, b.highest_modseq
+SELECT s.id, now() + make_interval(secs => %(delay)s::float8) AS send_at,
+       b.id AS mailbox, b.uid_validity, b.uid_next, b.highest_modseq
   FROM made AS s LEFT JOIN mailboxes AS b ON b.id = ANY (%(mailboxes)s::bigint[])
-"""
+""",
+    row=_SubmittedColumns,
+)
 _STOPPED_ORGANISATION: Final = f"""
 FROM find_organisation(domain_of(%(account)s)) WHERE state NOT IN {format_states(lambda rules: rules.sends_mail)}
 """
@@ -118,13 +135,13 @@ class PostgresSubmissions:
             "mailboxes": format_integers(mailboxes),
         }
         with warn_of_limit(f"mail from account {submission.account}"):
-            rows = await self._database.change_together([*before, (_SUBMIT, parameters)])
+            rows = _SUBMIT.name_rows(await self._database.change_together([*before, (_SUBMIT.text, parameters)]))
         self._database.announce_change((get_objects_feed_id(submission.account),))
         self._messages.record_filing(filing, submission.actor)
-        rows_by_mailbox = {MailboxId(row[2]): row[3:] for row in rows if row[2] is not None}
-        for mailbox, (_, _, modseq) in rows_by_mailbox.items():
-            self._database.announce_modseq(mailbox, modseq)
-        return QueuedSubmission(rows[0][0], rows[0][1], _list_transfers(filing, rows_by_mailbox))
+        rows_by_mailbox = {row.mailbox: row for row in rows if row.mailbox is not None}
+        for mailbox, row in rows_by_mailbox.items():
+            self._database.announce_modseq(mailbox, row.highest_modseq)
+        return QueuedSubmission(rows[0].id, rows[0].send_at, _list_transfers(filing, rows_by_mailbox))
 
     @returns_deferred
     async def submit_receipts(self, account: AccountId, receipts: Sequence[NewOutgoing], *, hourly_max: int) -> None:
@@ -163,15 +180,15 @@ class PostgresSubmissions:
         await self._database.change(_REMOVE, {"account": account, "id": id}, mailboxes=(get_objects_feed_id(account),))
 
 
-def _list_transfers(filing: EmailFiling, mailboxes: dict[MailboxId, tuple[Any, ...]]) -> list[TransferResult]:
+def _list_transfers(filing: EmailFiling, mailboxes: dict[MailboxId, _SubmittedColumns]) -> list[TransferResult]:
     """Return the results of copies and moves: the last message of each target is the one that came."""
     return [
         TransferResult(
-            uid_validity=mailboxes[target][0],
+            uid_validity=mailboxes[target].uid_validity,
             source_uids=[uid],
-            target_uids=[mailboxes[target][1] - 1],
+            target_uids=[mailboxes[target].uid_next - 1],
             mailbox=target,
-            source_modseq=ModSeq(mailboxes[source][2]) if (source, uid, target) in filing.moves else None,
+            source_modseq=mailboxes[source].highest_modseq if (source, uid, target) in filing.moves else None,
         )
         for source, uid, target in (*filing.copies, *filing.moves)
     ]

@@ -337,7 +337,7 @@ class PostgresChecks(SqlStore):
     @returns_deferred
     async def find_bodies_by_hash(self, account: AccountId, hash: bytes) -> list[KeptBodyRow]:
         rows = await self._database.fetch(_BODIES_BY_HASH, {"account": account, "hash": hash})
-        return [KeptBodyRow(make_body_ref(row[:5]), *row[5:]) for row in rows]
+        return [KeptBodyRow(make_body_ref(body), messages, deleted) for *body, messages, deleted in rows]
 
     @returns_deferred
     async def list_bodies_by_key(self, *, after: str, upto: str | None, limit: int) -> list[BodyRef]:

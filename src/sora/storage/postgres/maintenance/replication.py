@@ -1,6 +1,6 @@
 """Asks the servers of a database for their roles, standbys and settings."""
 
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import attrs
 
@@ -12,22 +12,44 @@ from sora.storage.postgres.connection.connecting import connect_to_server, finis
 from sora.storage.postgres.connection.database_client import DatabaseClient
 from sora.storage.postgres.connection.hosts import DatabaseAddress
 from sora.storage.postgres.connection.settings import DatabaseSettings
+from sora.storage.postgres.connection.statement import NamedRowStatement
 
 HOST_TIMEOUT: Final = 2.0
 """Seconds to wait for a host, so that a frozen one does not make the whole health check fail."""
+
+
+class _HostColumns(NamedTuple):
+    """A row of `_STATE`: the host, and one of its standbys if it has any."""
+
+    is_primary: bool
+    is_receiving: bool
+    fsync: bool
+    synchronous_commit: str
+    standby_names: str
+    application_name: str | None
+    is_synchronous: bool | None
+    lag_octets: int | None
+    lag_seconds: float | None
+
+
 # One row for each standby, or one without. Logical replication is connected to a database, and is no standby. Without
 # pg_read_all_stats, only the pid and the name of a standby are visible.
-_STATE: Final = """
-SELECT NOT pg_is_in_recovery(), EXISTS (SELECT FROM pg_stat_wal_receiver), current_setting('fsync') = 'on',
-       current_setting('synchronous_commit'), current_setting('synchronous_standby_names'), standbys.*
+_STATE: Final = NamedRowStatement(
+    """
+SELECT NOT pg_is_in_recovery() AS is_primary, EXISTS (SELECT FROM pg_stat_wal_receiver) AS is_receiving,
+       current_setting('fsync') = 'on' AS fsync, current_setting('synchronous_commit') AS synchronous_commit,
+       current_setting('synchronous_standby_names') AS standby_names, standbys.*
   FROM (SELECT) AS server LEFT JOIN (
-       SELECT r.application_name, r.sync_state IN ('sync', 'quorum'),
-              CASE WHEN NOT pg_is_in_recovery() THEN (pg_current_wal_lsn() - r.replay_lsn)::bigint END,
+       SELECT r.application_name, r.sync_state IN ('sync', 'quorum') AS is_synchronous,
+              CASE WHEN NOT pg_is_in_recovery() THEN (pg_current_wal_lsn() - r.replay_lsn)::bigint END AS lag_octets,
               CASE WHEN r.state IS NOT NULL THEN coalesce(extract(epoch FROM r.replay_lag), 0)::float8 END
+              AS lag_seconds
          FROM pg_stat_replication AS r JOIN pg_stat_activity AS a USING (pid)
         WHERE a.datid IS NULL AND r.state IS DISTINCT FROM 'backup') AS standbys ON true
  ORDER BY standbys.application_name
-"""
+""",
+    row=_HostColumns,
+)
 
 
 class PostgresReplication:
@@ -47,7 +69,7 @@ class PostgresReplication:
             return ReplicationState()
         if len(settings.hosts) == 1 and self._database is not None:
             # The host may be a pooler without a spare connection.
-            host = _make_host_state(settings.hosts[0], 0, await self._database.fetch(_STATE))
+            host = _make_host_state(settings.hosts[0], 0, await self._database.fetch(_STATE.text))
             return ReplicationState((host,), settings.require_standby)
         failures: dict[DatabaseAddress, str] = {}
         addresses = await list_addresses(settings, self._reactor, failures)
@@ -66,7 +88,7 @@ class PostgresReplication:
         """Return what identifies a server, and its state. If it does not answer, add the reason to `failures`."""
         try:
             connection, status = await connect_to_server(self._settings, self._reactor, address)
-            rows = await finish_or_close(self._settings, connection, connection.query(_STATE))
+            rows = await finish_or_close(self._settings, connection, connection.query(_STATE.text))
         except DatabaseUnavailable as error:
             failures[address] = str(error)
             return None
@@ -75,14 +97,19 @@ class PostgresReplication:
 
 
 def _make_host_state(host: str, timeline: int, rows: Any) -> DatabaseHostState:
-    is_primary, is_receiving, fsync, synchronous_commit, standby_names = rows[0][:5]
+    named_rows = _STATE.name_rows(rows)
+    server = named_rows[0]
     return DatabaseHostState(
         host,
-        is_primary=is_primary,
+        is_primary=server.is_primary,
         timeline=timeline,
-        is_receiving=is_receiving,
-        fsync=fsync,
-        synchronous_commit=synchronous_commit,
-        synchronous_standby_names=standby_names,
-        standbys=tuple(StandbyState(*row[5:]) for row in rows if row[5] is not None),
+        is_receiving=server.is_receiving,
+        fsync=server.fsync,
+        synchronous_commit=server.synchronous_commit,
+        synchronous_standby_names=server.standby_names,
+        standbys=tuple(
+            StandbyState(row.application_name, row.is_synchronous, row.lag_octets, row.lag_seconds)
+            for row in named_rows
+            if row.application_name is not None
+        ),
     )

@@ -146,7 +146,7 @@ class BodyRowCopier:
         rows = await self._source.fetch(_DESCRIBE, {"ids": format_integers(ids)})
         if len(rows) < len(ids):
             raise Busy("a body was collected while it was copied")
-        bodies = [SourceBody(make_body_ref(row[:5]), row[5]) for row in rows]
+        bodies = [SourceBody(make_body_ref(body), scope) for *body, scope in rows]
         present: dict[int, int] = dict(await self._target.fetch(_MATCH.format(lock=""), _make_match_values(bodies)))
         missing = [body for body in bodies if body.ref.id not in present]
         return CarriedBodies(bodies, *await self._carrier.copy_bodies(list(group_bodies(missing))))
