@@ -66,15 +66,15 @@ class CountedTests(DatabaseTests):
         if claim:
             await self.store.mailboxes.open(account, "INBOX", claim_recent=True)
 
-    async def connected(self, world: TcpDialogServer | None = None) -> "Client":
+    async def connected(self, world: TcpDialogServer | None = None) -> "CountingImapClient":
         """Connect; the client hangs up when the test is over."""
         connection = await (world or self.world).connect()
         self.addCleanup(lambda: Deferred.fromCoroutine(connection.hang_up()))
-        client = Client(connection, self)
+        client = CountingImapClient(connection, self)
         await client.until(b"* OK")
         return client
 
-    async def signed_in(self, *more: str, world: TcpDialogServer | None = None) -> "Client":
+    async def signed_in(self, *more: str, world: TcpDialogServer | None = None) -> "CountingImapClient":
         """Connect, sign in, and send more commands."""
         client = await self.connected(world)
         for command in (f"LOGIN {USER} {PASSWORD}", *more):
@@ -92,7 +92,7 @@ class CountedTests(DatabaseTests):
         return chosen.pool.counters.round_trips
 
 
-class Client:
+class CountingImapClient:
     """An IMAP client that measures the round trips of each command."""
 
     def __init__(self, connection: TcpClient, test: CountedTests) -> None:

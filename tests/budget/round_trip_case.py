@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from tests.budget.counting import Client, CountedTests
+from tests.budget.counting import CountedTests, CountingImapClient
 from tests.dialogs.script import make_numbered_message
 
 
@@ -15,7 +15,7 @@ def append(number: int, mailbox: str) -> str:
 class BudgetTests(CountedTests):
     """Base class: compares the round trips of commands with their budgets."""
 
-    async def assert_round_trips(self, client: Client, budgets: Sequence[tuple[int, str]]) -> None:
+    async def assert_round_trips(self, client: CountingImapClient, budgets: Sequence[tuple[int, str]]) -> None:
         """Send commands in their order; each takes exactly its number of round trips."""
         taken = [(await client.cost(command), command) for _, command in budgets]
         self.assertEqual(taken, list(budgets))

@@ -9,7 +9,7 @@ from sora.core import limits
 from sora.jobs.text_index import TextIndexer
 from sora.mail.reading.body_reader import CachedBodyReader
 from sora.storage.interfaces.model import MailboxByName, NewMailbox, NewMessage
-from tests.budget.counting import MESSAGES, PASSWORD, USER, Client
+from tests.budget.counting import MESSAGES, PASSWORD, USER, CountingImapClient
 from tests.budget.round_trip_case import BudgetTests, append
 from tests.dialogs.connections import TcpClient
 from tests.dialogs.script import make_numbered_message
@@ -243,7 +243,7 @@ class SelectedTests(BudgetTests):
 
 
 class ResyncTests(BudgetTests):
-    async def read_qresync_state(self, client: Client) -> str:
+    async def read_qresync_state(self, client: CountingImapClient) -> str:
         """Select INBOX and return its UIDVALIDITY and HIGHESTMODSEQ."""
         told = b" ".join(await client.ask("SELECT INBOX")).decode()
         return " ".join(

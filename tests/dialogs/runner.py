@@ -8,7 +8,7 @@ from tests.dialogs.connections import Coding
 from tests.dialogs.script import Bindings, Dialog, Step
 
 
-class Client(Protocol):
+class DialogClient(Protocol):
     """One connection of a client, over memory or over TCP."""
 
     coding: Coding
@@ -32,7 +32,7 @@ class Client(Protocol):
 class DialogServer(Protocol):
     """The server of a dialog, with access to its store and clock."""
 
-    async def connect(self) -> Client:
+    async def connect(self) -> DialogClient:
         """Connect a client."""
 
     def advance(self, seconds: float) -> None:
@@ -59,7 +59,7 @@ class Run:
         self._dialog = dialog
         self._world = world
         self._bindings = Bindings()
-        self._clients: dict[str, Client] = {}
+        self._clients: dict[str, DialogClient] = {}
         self._said: list[str] = []
 
     async def run_steps(self) -> None:
@@ -100,7 +100,7 @@ class Run:
             case _:
                 await self._send_or_expect(await self._client(step), group)
 
-    async def _send_or_expect(self, client: Client, group: list[Step]) -> None:
+    async def _send_or_expect(self, client: DialogClient, group: list[Step]) -> None:
         step = group[0]
         match step.who + step.how:
             case "C:" | "C~":
@@ -128,13 +128,13 @@ class Run:
             case _:
                 await self._expect(client, step, step.text)
 
-    async def _client(self, step: Step) -> Client:
+    async def _client(self, step: Step) -> DialogClient:
         if step.client not in self._clients:
             client = self._clients[step.client] = await self._world.connect()
             await self._begin(client, step)
         return self._clients[step.client]
 
-    async def _begin(self, client: Client, step: Step) -> None:
+    async def _begin(self, client: DialogClient, step: Step) -> None:
         """Bring a new client to the state in which the dialog begins."""
         match self._dialog.begin:
             case ():
@@ -155,28 +155,28 @@ class Run:
                     await client.send(f"begin2 {verb} {mailbox[0]}\r\n".encode())
                     await self._until_tagged(client, step, b"begin2")
 
-    async def _until_tagged(self, client: Client, step: Step, tag: bytes) -> None:
+    async def _until_tagged(self, client: DialogClient, step: Step, tag: bytes) -> None:
         line = b""
         while not line.startswith(tag):
             line = await self._read_line(client, step)
         if not line.startswith(tag + b" OK"):
             raise self._make_mismatch(step, "the beginning failed")
 
-    async def _read_line(self, client: Client, step: Step) -> bytes:
+    async def _read_line(self, client: DialogClient, step: Step) -> bytes:
         line = await client.line()
         if line is None:
             raise self._make_mismatch(step, f"nothing came but {client.rest()!r}")
         self._said.append(f"S{step.client}: {line[:300].decode('utf-8', 'backslashreplace')}")
         return line
 
-    async def _expect(self, client: Client, step: Step, pattern: str) -> None:
+    async def _expect(self, client: DialogClient, step: Step, pattern: str) -> None:
         line = await self._read_line(client, step)
         while not self._bindings.matches(pattern, line):
             if step.how != "*" or not line.startswith(b"*"):
                 raise self._make_mismatch(step, "the last line differs")
             line = await self._read_line(client, step)
 
-    async def _expect_in_any_order(self, client: Client, group: list[Step]) -> None:
+    async def _expect_in_any_order(self, client: DialogClient, group: list[Step]) -> None:
         expected = list(group)
         while expected:
             line = await self._read_line(client, expected[0])

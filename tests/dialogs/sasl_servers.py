@@ -83,7 +83,7 @@ class Servers(MemoryDialogServer):
         return ManageSieveFactory(ManageSieveServices(connection_limits, scripts))
 
 
-class Client:
+class SaslClient:
     """A SASL client of one protocol. `said` is the server's last response."""
 
     begin: str
@@ -148,7 +148,7 @@ class Client:
             self.protocol.connectionLost(Failure(ConnectionDone()))
 
 
-class ImapClient(Client):
+class ImapClient(SaslClient):
     """IMAP (RFC 3501 6.2.2, RFC 4959)."""
 
     begin, good, bad, later = "a AUTHENTICATE ", r"a OK .*\r\n", r"a (NO|BAD) .*\r\n", r"a NO \[UNAVAILABLE\] .*\r\n"
@@ -158,7 +158,7 @@ class ImapClient(Client):
         return set(re.findall(r"AUTH=(\S+)", self.talk(b"c CAPABILITY\r\n")))
 
 
-class Pop3Client(Client):
+class Pop3Client(SaslClient):
     """POP3 (RFC 5034)."""
 
     begin, good, bad, later = "AUTH ", r"\+OK .*\r\n", r"-ERR (?!\[SYS).*\r\n", r"-ERR \[SYS/TEMP\] .*\r\n"
@@ -169,7 +169,7 @@ class Pop3Client(Client):
         return set(found[1].split()) if found else set()
 
 
-class ManageSieveClient(Client):
+class ManageSieveClient(SaslClient):
     """ManageSieve (RFC 5804 2.1): answers are strings."""
 
     good, bad, later = r"OK .*\r\n", r"NO (?!\(TRY).*\r\n", r"NO \(TRYLATER\) .*\r\n"

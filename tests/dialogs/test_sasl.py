@@ -13,7 +13,7 @@ from sora.auth.issuer_keys import RETRY_INTERVAL
 from sora.auth.sign_in_reception import REFUSAL_TEXT
 from sora.core import limits
 from sora.storage.interfaces.accounts import AccountStatus
-from tests.dialogs.sasl_servers import ALIAS, CLIENTS, OTHER, PASSWORD, USER, Client, Servers
+from tests.dialogs.sasl_servers import ALIAS, CLIENTS, OTHER, PASSWORD, USER, SaslClient, Servers
 from tests.unit.auth.issuer import ISSUER
 from tests.unit.protocols.sasl.scram_client import make_client_final
 
@@ -38,7 +38,7 @@ class SaslCases(SynchronousTestCase):
         self.issuer = self.servers.issuer
         self.client = self.connect()
 
-    def connect(self, **how: Any) -> Client:
+    def connect(self, **how: Any) -> SaslClient:
         self.client = CLIENTS[self.kind](self.factory, **how)
         self.addCleanup(self.client.close)
         return self.client

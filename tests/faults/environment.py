@@ -27,7 +27,8 @@ from tests.faults.faulty_s3 import FaultyS3Server, make_s3_settings
 from tests.integration import database
 from tests.support import warm
 from tests.support.async_clients import NoAnswer, open_imap, open_lmtp
-from tests.support.programs import BIN, CHECKOUT, die_with_parent, environment, free_ports
+from tests.support.programs import CHECKOUT, die_with_parent, environment, free_ports
+from tests.support.server import launch_cold, start_sora
 from tests.system import clock
 
 PASSWORD: Final = "a secret"
@@ -199,21 +200,11 @@ class ServerEnvironment:
 
     def start_process(self) -> None:
         """Start twistd."""
-        command = ("twistd", "--nodaemon", "--pidfile=", "sora", "--config", str(self.config))
-        with self.log.open("ab") as log:
-            if not self._clock_variables and not self._open_files_max:
-                self.process = warm.Program(*command, stdout=log, stderr=log, env=self._make_environment())
-                return
-            self.process = subprocess.Popen(
-                [str(BIN / command[0]), *command[1:]],
-                cwd=CHECKOUT,
-                env=self._make_environment(),
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                start_new_session=True,
-                preexec_fn=self._prepare_child,  # noqa: PLW1509  calls nothing that takes a lock
-            )
+        start = partial(start_sora, self.config, self.log, env=self._make_environment())
+        if self._clock_variables or self._open_files_max:
+            self.process = start(cwd=CHECKOUT, launch=partial(launch_cold, prepare=self._prepare_child))
+        else:
+            self.process = start()
 
     async def wait_for_service(self, timeout: float = _START_TIMEOUT, user: str = "") -> None:
         """Wait until the server accepts mail and, with a user, shows the inbox. Raises `NoAnswer`."""

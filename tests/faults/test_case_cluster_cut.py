@@ -12,6 +12,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -22,6 +23,8 @@ from sora.core.process_requests import CLUSTER_STATUS, CONNECTIONS_KICK
 from tests.faults.network_hosts import NetworkHosts, can_create_hosts
 from tests.support.long import long_test
 from tests.support.needs import require
+from tests.support.server import launch_cold, start_sora
+from tests.support.waiting import wait_until
 
 CHECKOUT: Final = Path(__file__).resolve().parents[2]
 PORT, BACKEND_PORT = 1143, 1430
@@ -72,7 +75,7 @@ class Server(socketserver.ThreadingTCPServer):
     allow_reuse_address = True
 
 
-class Client:
+class LoginAttempt:
     """A connection that has sent LOGIN; `answer` is the tagged response."""
 
     def __init__(self, name: str, password: str) -> None:
@@ -125,18 +128,8 @@ class ClusterPartitionTests(unittest.TestCase):
         """Start a server on its host."""
         name, config = f"node-{number}", self.state / f"{number}.toml"
         config.write_text(TEXT.format(name=name, state=self.state / name, workers=int(number == 2)))
-        command = [
-            str(Path(sys.executable).parent / "twistd"),
-            "--nodaemon",
-            "--pidfile=",
-            "sora",
-            "--config",
-            str(config),
-        ]
-        with (self.state / f"{number}.log").open("ab") as log:
-            self.processes[number] = subprocess.Popen(
-                ["ip", "netns", "exec", self.hosts.make_name(number), *command], cwd=CHECKOUT, stdout=log, stderr=log
-            )
+        launch = partial(launch_cold, prefix=("ip", "netns", "exec", self.hosts.make_name(number)))
+        self.processes[number] = start_sora(config, self.state / f"{number}.log", cwd=CHECKOUT, launch=launch)
 
     def end(self) -> None:
         for process in self.processes.values():
@@ -160,15 +153,12 @@ class ClusterPartitionTests(unittest.TestCase):
         )
 
     def until(self, met: Callable[[], bool], limit: float) -> float:
-        began = time.monotonic()
-        while not met():
-            logs = "".join(file.read_text()[-3_000:] for file in sorted(self.state.glob("*.log")))
-            self.assertLess(time.monotonic() - began, limit, logs)
-            time.sleep(0.05)
+        began, logs = time.monotonic(), sorted(self.state.glob("*.log"))
+        wait_until(met, timeout=limit, details=lambda: "".join(log.read_text()[-3_000:] for log in logs))
         return time.monotonic() - began
 
-    def client(self, number: int, name: str = "ann@example.org", password: str = "good") -> Client:
-        found = self.hosts.run_on(number, Client, name, password)
+    def client(self, number: int, name: str = "ann@example.org", password: str = "good") -> LoginAttempt:
+        found = self.hosts.run_on(number, LoginAttempt, name, password)
         self.addCleanup(found.close)
         return found
 
@@ -182,7 +172,7 @@ class ClusterPartitionTests(unittest.TestCase):
         while not ending.is_set():
             turn += 1
             with contextlib.suppress(OSError):
-                self.hosts.run_on(1 + turn % 5, Client, f"user{turn % 50}@example.org", "good").close()
+                self.hosts.run_on(1 + turn % 5, LoginAttempt, f"user{turn % 50}@example.org", "good").close()
 
     def test_cluster_can_still_limit_and_close_user_connections_during_a_network_partition(self) -> None:
         everybody = (1, 2, 3, 4, 5)

@@ -3,7 +3,6 @@
 import atexit
 import os
 import signal
-from collections.abc import Callable
 from functools import cache
 from typing import Any
 
@@ -23,6 +22,7 @@ from tests.contract.mail import new_message
 from tests.faults.standby import start_pair
 from tests.integration.database import Server
 from tests.support.long import long_test
+from tests.support.waiting import poll_until
 
 ACTOR = Actor(None, "", "test", "")
 WAITING = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
@@ -72,12 +72,8 @@ class QueuedNoticeTests(unittest.TestCase):
     def list_queued(self) -> list[str]:
         return [payload for (payload,) in self.sql("SELECT payload FROM queued_notices")]
 
-    async def wait_until(self, condition: Callable[[], bool]) -> None:
-        while not condition():
-            await aio.sleep(reactor, 0.01)
-
     async def wait_for_notice(self, mailbox: int) -> None:
-        await self.wait_until(lambda: any(getattr(event, "mailbox", None) == mailbox for event in self.heard))
+        await poll_until(lambda: any(getattr(event, "mailbox", None) == mailbox for event in self.heard))
 
     @long_test
     async def test_concurrent_commits_wait_for_the_database_standby_without_blocking_each_other(self) -> None:
@@ -90,7 +86,7 @@ class QueuedNoticeTests(unittest.TestCase):
                 self.store.transact(lambda store: store.messages.insert([new_message(self.boxes[2])])),
                 self.store.mailboxes.create(self.account, NewMailbox("New")),
             ]
-            await self.wait_until(lambda: self.sql(WAITING)[0][0] >= len(changes))
+            await poll_until(lambda: self.sql(WAITING)[0][0] >= len(changes))
             await self.other.messages.store_flags(self.boxes[3], [FlagChange((1,), FlagChangeMode.ADD, SEEN, ())])
             await self.wait_for_notice(self.boxes[3])
             self.assertEqual(len(self.heard), 1)
@@ -100,7 +96,7 @@ class QueuedNoticeTests(unittest.TestCase):
         self.assertEqual(self.list_queued(), [])
         for mailbox in self.boxes:
             await self.wait_for_notice(mailbox)
-        await self.wait_until(lambda: AccountChanged(self.account) in self.heard)
+        await poll_until(lambda: AccountChanged(self.account) in self.heard)
 
     @long_test
     async def test_change_notifications_are_sent_without_queueing_if_libpq_is_missing(self) -> None:
@@ -124,4 +120,4 @@ class QueuedNoticeTests(unittest.TestCase):
         self.sql(QUEUING + CHANGE_PASSWORD, self.account)
         self.assertEqual(self.list_queued(), [])
         await self.wait_for_notice(self.boxes[0])
-        await self.wait_until(lambda: AccountChanged(self.account) in self.heard)
+        await poll_until(lambda: AccountChanged(self.account) in self.heard)

@@ -8,7 +8,6 @@ import os
 import signal
 import smtplib
 import threading
-import time
 from collections.abc import Callable
 from typing import ClassVar
 
@@ -17,6 +16,7 @@ from twisted.trial import unittest
 from tests.support.lab import Account, Lab
 from tests.support.long import long_test
 from tests.support.smtp_sink import SmtpSink
+from tests.support.waiting import wait_until
 
 SCRIPT = 'redirect "elsewhere@example.net";'
 STEPS = ("connected", "MAIL", "RCPT", "DATA", "content", "answered")
@@ -34,6 +34,23 @@ lease = "10s"
 worker_interval = "1s"
 retry_backoff = ["1s"]
 """
+
+
+class KillingSink(SmtpSink):
+    """Calls `kill` once when a session reaches the step `deadly`."""
+
+    def __init__(self, kill: Callable[[], None]) -> None:
+        self._kill = kill
+        self._lock = threading.Lock()
+        self.deadly = ""
+        super().__init__()
+
+    def reach_step(self, step: str) -> None:
+        with self._lock:
+            if step != self.deadly:
+                return
+            self.deadly = ""
+        self._kill()
 
 
 def try_delivery(lab: Lab, account: Account, subject: str) -> bool:
@@ -58,10 +75,8 @@ class RelayTests(unittest.SynchronousTestCase):
             os.killpg(lab.pid, signal.SIGKILL)
             dead.set()
 
-        sink = SmtpSink(kill)
-        self.addCleanup(sink.server_close)
-        self.addCleanup(sink.shutdown)
-        lab = Lab(RELAY.format(port=sink.server_address[1]))
+        sink = self.enterContext(KillingSink(kill))
+        lab = Lab(RELAY.format(port=sink.port))
         self.addCleanup(lab.remove)
         lab.start()
         account = lab.account()
@@ -71,19 +86,12 @@ class RelayTests(unittest.SynchronousTestCase):
         for step in STEPS:
             dead.clear()
             sink.deadly = step
-            self.until(lambda step=step: try_delivery(lab, account, step))
+            wait_until(lambda step=step: try_delivery(lab, account, step), "a delivery", timeout=120)
             self.assertTrue(dead.wait(120), step)
             lab.start()
-            self.until(lambda step=step: sink.taken[step])
-        counts = dict(sink.taken)
+            wait_until(lambda step=step: sink.subjects[step], "the redirect", timeout=120)
+        counts = dict(sink.subjects)
         self.assertEqual(set(counts), set(STEPS))
         # A sender killed between the reply and its record cannot know of the acceptance (RFC 5321 4.5.5).
         self.assertEqual({step for step, count in counts.items() if count > 1} - {"content", "answered"}, set())
         self.assertLessEqual(max(counts.values()), 2)
-
-    def until(self, there: Callable[[], object]) -> None:
-        """Wait until a condition is true."""
-        deadline = time.monotonic() + 120
-        while not there():
-            self.assertLess(time.monotonic(), deadline)
-            time.sleep(0.05)

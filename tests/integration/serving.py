@@ -27,6 +27,7 @@ from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.protocols.sasl.passwords import hash_password
 from tests.integration.database import DatabaseTests
 from tests.support import warm
+from tests.support.waiting import poll_until
 
 ANNA = "anna@example.org"
 PASSWORD = "a secret"
@@ -197,10 +198,7 @@ class ServiceTests(DatabaseTests):
 
     async def until(self, question: Callable[[], bool], limit: float = TIMEOUT) -> None:
         """Poll until a condition is true."""
-        deadline = reactor.seconds() + limit  # type: ignore[attr-defined]
-        while not question():
-            self.assertLess(reactor.seconds(), deadline, "it did not become true")  # type: ignore[attr-defined]
-            await self.pause(0.02)
+        await poll_until(question, timeout=limit)
 
     async def pause(self, seconds: float) -> None:
         """Let the server go on for a while."""

@@ -89,7 +89,7 @@ class Server:
         self.version = self.version.replace(self.modseq, **self.columns())
 
 
-class Client:
+class ViewFollower:
     """A client's state as derived from the responses: a list of UIDs and their flags."""
 
     def __init__(self, server: Server) -> None:
@@ -152,7 +152,7 @@ class ViewModelTests(unittest.SynchronousTestCase):
     def test_two_imap_sessions_agree_with_a_reference_model_of_the_mailbox(self, count, actions, many):
         self.patch(version, "_MANY", many)
         server = Server(count)
-        clients = [Client(server), Client(server)]
+        clients = [ViewFollower(server), ViewFollower(server)]
         for what, at, count, bits in actions:
             client = clients[at % 2]
             if what == "arrive":

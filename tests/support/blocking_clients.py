@@ -1,4 +1,4 @@
-"""Blocking clients for sora's protocols, and the relay to which sora sends."""
+"""Blocking clients for sora's protocols."""
 
 import base64
 import contextlib
@@ -6,8 +6,6 @@ import http.client
 import json
 import re
 import socket
-import socketserver
-import threading
 import time
 from collections.abc import Callable
 from typing import Any, TypeVar
@@ -208,46 +206,44 @@ class JmapSocket:
         self._socket.close()
 
 
-class RecordingRelay(socketserver.ThreadingTCPServer):
-    """An SMTP server. `taken` has the recipient and the octets of each message.
+class RawClient:
+    """A blocking client that sends and reads raw bytes."""
 
-    Like Postfix, it hands mail for the own domain to sora by LMTP, again after temporary failures.
-    """
+    def __init__(self, port: int, *, source: str = "127.0.0.1") -> None:
+        self.socket = socket.create_connection(("127.0.0.1", port), TIMEOUT, (source, 0))
+        self._file = self.socket.makefile("rb")
+        self.greeting = self.line()
 
-    daemon_threads = True
+    def say(self, data: bytes) -> None:
+        """Send octets."""
+        self.socket.sendall(data)
 
-    def __init__(self, domain: str, lmtp: tuple[str, int]) -> None:
-        self._domain, self._lmtp = domain, lmtp
-        super().__init__(("127.0.0.1", 0), _RelaySession)
-        self.taken: list[tuple[str, bytes]] = []
-        threading.Thread(target=self.serve_forever, args=[0.1], daemon=True).start()
+    def line(self) -> bytes:
+        """Return the next line, empty at the end."""
+        return self._file.readline()
 
-    def take(self, recipient: str, data: bytes) -> None:
-        def hand_on() -> None:
-            with contextlib.suppress(BrokenPromise, OSError):
-                eventually(lambda: expect(send_by_lmtp(self._lmtp, "", recipient, data)[0] != "4", "deferred"))
+    def ask(self, data: bytes) -> bytes:
+        """Send a line and return the next one."""
+        self.say(data + b"\r\n")
+        return self.line()
 
-        self.taken.append((recipient, data))
-        if recipient.endswith(self._domain):
-            threading.Thread(target=hand_on, daemon=True).start()
+    def until(self, start: bytes) -> list[bytes]:
+        """Return the lines up to and including the first that begins with `start`, or until the connection ends."""
+        lines = []
+        while line := self.line():
+            lines.append(line)
+            if line.startswith(start):
+                break
+        return lines
 
+    def rest(self) -> bytes:
+        """Return all that comes until the other side ends."""
+        try:
+            return self._file.read()
+        except ConnectionResetError:
+            return b"(reset)"
 
-class _RelaySession(socketserver.StreamRequestHandler):
-    server: RecordingRelay
-
-    def handle(self) -> None:
-        recipients: list[str] = []
-        with contextlib.suppress(OSError):
-            self.wfile.write(b"220 relay\r\n")
-            for line in self.rfile:
-                if line.startswith(b"RCPT"):
-                    recipients.append(line.partition(b"<")[2].partition(b">")[0].decode())
-                elif line.startswith(b"DATA"):
-                    self.wfile.write(b"354 go on\r\n")
-                    data = b""
-                    while (line := self.rfile.readline()) not in (b".\r\n", b""):
-                        data += line.removeprefix(b".")
-                    for recipient in recipients if line else ():
-                        self.server.take(recipient, data)
-                    recipients = []
-                self.wfile.write(b"250 fine\r\n")
+    def close(self) -> None:
+        """Hang up."""
+        self._file.close()
+        self.socket.close()

@@ -23,7 +23,8 @@ from tests.support import warm
 from tests.support.needs import require
 from tests.support.package_resources import share_in_package
 from tests.support.prepared import make_state
-from tests.support.programs import free_ports, run, wait_until_listening
+from tests.support.programs import free_ports, run
+from tests.support.server import TWISTD_WITH_LOGGER, start_sora
 
 STOP_TIMEOUT = 30.0
 LIMIT = 600.0
@@ -106,7 +107,7 @@ class Lab:
         self._unused: list[Account] = []
         self._accounts_at_once = FIRST_ACCOUNTS
         self._owner = os.getpid()
-        self._process: warm.Program | None = None
+        self._process: warm.Started | None = None
 
     def __enter__(self) -> "Lab":
         try:
@@ -131,11 +132,8 @@ class Lab:
 
     def start(self, *added_ports: int) -> None:
         """Start the server and wait until all its ports answer, also those of added servers."""
-        with self.log.open("ab") as log:
-            words = ("--nodaemon", "--pidfile=", "--logger", "sora.observe.log.observer", "sora", "--config")
-            self._process = warm.Program("twistd", *words, str(self.config), stdout=log, stderr=log)
-        for port in (*self._ports, *added_ports):
-            wait_until_listening(port, self._process, self.log)
+        ports = (*self._ports, *added_ports)
+        self._process = start_sora(self.config, self.log, ports=ports, command=(*TWISTD_WITH_LOGGER, "sora"))
 
     def stop(self) -> int:
         """Ask the server to end, as a supervisor does, and return its exit status."""

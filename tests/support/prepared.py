@@ -8,9 +8,9 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from tests.support import warm
 from tests.support.once_per_run import make_once
-from tests.support.programs import free_ports, wait_until_listening
+from tests.support.programs import free_ports
+from tests.support.server import start_sora, stop_sora
 
 _CONFIGURATION = """
 [process]
@@ -45,11 +45,4 @@ def _run_first_start(directory: Path) -> None:
     [port] = free_ports(1)
     state, config, log = (directory / name for name in ("state", "sora.toml", "log"))
     config.write_text(_CONFIGURATION.format(state=state, port=port))
-    with log.open("wb") as output:
-        words = ("--nodaemon", "--pidfile=", "sora", "--config", str(config))
-        server = warm.Program("twistd", *words, stdout=output, stderr=output)
-    try:
-        wait_until_listening(port, server, log)
-    finally:
-        server.terminate()
-        server.wait(warm.LIMIT)
+    stop_sora(start_sora(config, log, ports=[port]))

@@ -92,7 +92,7 @@ def check_mail(world: World, person: Person) -> None:
 
 def list_relayed(world: World, recipient: str) -> list[int]:
     """Return the letters that the relay has taken for a recipient, or that its reports are about."""
-    taken = [data for address, data in world.installation.relay.taken if address == recipient]
+    taken = [mail.data for mail in world.installation.relay.received for to in mail.recipients if to == recipient]
     return [letters.parse_number(data.decode(errors="replace")) for data in taken]
 
 

@@ -22,9 +22,11 @@ from tests.integration import database
 from tests.integration.s3 import fake_s3
 from tests.integration.servers import ldap_server
 from tests.support import warm
-from tests.support.blocking_clients import RecordingRelay, eventually, expect, request
+from tests.support.blocking_clients import eventually, expect, request
 from tests.support.programs import free_ports
+from tests.support.server import start_sora
 from tests.system.model import DOMAIN, SECOND_DOMAIN
+from tests.system.relay import RecordingRelay
 
 API_KEY = "the-key-of-the-system-test"
 PEOPLE, GROUPS = (f"ou={unit},{ldap_server.SUFFIX}" for unit in ("people", "groups"))
@@ -122,8 +124,7 @@ class Installation:
             self.stop_node(name, kills=True)
         for bucket in self.buckets.values():
             blockingCallFromThread(reactor, bucket.stop)
-        self.relay.shutdown()
-        self.relay.server_close()
+        self.relay.close()
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def empty_database(self, name: str) -> None:
@@ -192,9 +193,7 @@ class Installation:
 
     def start_nodes(self, *names: str) -> None:
         for name in names:
-            with (self.folder / f"{name}.log").open("ab") as log:
-                words = ("--nodaemon", "--pidfile=", "sora", "--config", str(self.folder / f"{name}.toml"))
-                self._nodes[name] = warm.Program("twistd", *words, stdout=log, stderr=log)
+            self._nodes[name] = start_sora(self.folder / f"{name}.toml", self.folder / f"{name}.log")
         for name in names:
             deadline = time.monotonic() + warm.LIMIT
             while not self._is_listening(name):
@@ -279,7 +278,7 @@ class Installation:
         backup_key = {"key": "ba" * 32} if chosen.has_backup_key else {}
         yield "backup", {"place": str(self.folder / f"backups-{cell}"), **backup_key}
         yield "shared_mailboxes", {"enabled": True}
-        yield "relay", {"type": "smtp", "smtp_host": f"127.0.0.1:{self.relay.server_address[1]}", "smtp_tls": False}
+        yield "relay", {"type": "smtp", "smtp_host": f"127.0.0.1:{self.relay.port}", "smtp_tls": False}
         yield "relay_queue", {"worker_interval": "3s", "retry_backoff": ["1s"], "max_attempts": 1_000, "lease": "5s"}
         extras = {"http_user_api": {"webmail": True}, "http_api": {"api_key": API_KEY}}
         for kind, port in self._ports.items():

@@ -2,12 +2,13 @@
 
 import signal
 import subprocess
-import time
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from tests.support.needs import require
 from tests.support.programs import die_with_parent, environment, free_ports, run, wait_until_listening
+from tests.support.waiting import wait_until
 
 MAIN = """
 compatibility_level = 3.6
@@ -133,10 +134,8 @@ class Postfix:
 
     def wait_for(self, status: str, count: int, limit: float) -> list[str]:
         """Wait until that many recipients have a status. Raises `AssertionError` with the end of the log."""
-        deadline = time.monotonic() + limit
-        while len(found := self.outcomes(status)) < count:
-            if time.monotonic() > deadline:
-                log = "\n".join(self.log.read_text("utf-8", "replace").splitlines()[-30:])
-                raise AssertionError(f"only {len(found)} of {count} recipients are {status}:\n{log}")
-            time.sleep(0.05)
-        return found
+        read_log = partial(self.log.read_text, "utf-8", "replace")
+        wait_until(
+            lambda: len(self.outcomes(status)) >= count, f"{count} times {status}", timeout=limit, details=read_log
+        )
+        return self.outcomes(status)

@@ -7,8 +7,9 @@ from base64 import b64encode
 from typing import Any
 
 from tests.integration.clients.dovecot_server import PASSWORD, SERVICES, start
-from tests.integration.proxy.proxying import Client, ProxyTests
+from tests.integration.proxy.proxying import ProxyTests
 from tests.integration.serving import ANNA, HOST, TIMEOUT, in_thread
+from tests.support.blocking_clients import RawClient
 from tests.support.long import long_test
 from tests.support.programs import free_ports
 
@@ -38,7 +39,7 @@ class DovecotTests(ProxyTests):
             pop3.pass_(PASSWORD)
             last = pop3.retr(1)[1][-1]
             pop3.quit()
-            sieve = Client(fronts["managesieve"], source="127.0.0.9")
+            sieve = RawClient(fronts["managesieve"], source="127.0.0.9")
             sieve.until(b"OK")
             said = sieve.ask(b'AUTHENTICATE "PLAIN" "%b"' % b64encode(f"\0{ANNA}\0{PASSWORD}".encode()))
             sieve.close()

@@ -1,7 +1,6 @@
 """fetchmail fetches by IMAP, into files and onward by LMTP."""
 
 import subprocess
-import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import ClassVar
@@ -10,6 +9,7 @@ from tests.integration.clients import corpus, oracle
 from tests.support.lab import ClientTestCase
 from tests.support.long import long_test
 from tests.support.programs import environment
+from tests.support.waiting import wait_until
 
 NO_MAIL = 1
 KEEPER = """#!/bin/sh
@@ -95,10 +95,7 @@ class FetchmailTests(ClientTestCase):
         self.assertEqual([oracle.without_trace(data) for data in self.read_delivered()], sorted(corpus.messages(2)))
 
     def until(self, true: Callable[[], bool], said: Path) -> None:
-        deadline = time.monotonic() + 60
-        while not true():
-            self.assertLess(time.monotonic(), deadline, said.read_text())
-            time.sleep(0.02)
+        wait_until(true, details=said.read_text)
 
     def test_fetchmail_fetches_and_deletes_messages(self) -> None:
         sent = corpus.messages(7)

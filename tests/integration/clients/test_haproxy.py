@@ -4,7 +4,6 @@ import imaplib
 import re
 import ssl
 import subprocess
-import time
 from contextlib import ExitStack
 from typing import Any
 
@@ -16,6 +15,7 @@ from tests.support.long import long_test
 from tests.support.needs import require
 from tests.support.package_resources import share_in_package
 from tests.support.programs import die_with_parent, free_ports, run, wait_until_listening
+from tests.support.waiting import wait_until
 
 PROXY = "127.0.0.77"
 """HAProxy's source address, which differs from every client's."""
@@ -103,11 +103,11 @@ class HAProxyTests(unittest.SynchronousTestCase):
 
     def wait_for_log(self, pattern: str) -> "re.Match[str]":
         """Wait for a pattern in the log written since the test began; the server's processes log with a delay."""
-        deadline = time.monotonic() + 60
-        while (found := re.search(pattern, text := self.lab.log.read_bytes()[self.before :].decode())) is None:
-            self.assertLess(time.monotonic(), deadline, text)
-            time.sleep(0.01)
-        return found
+
+        def read_log() -> str:
+            return self.lab.log.read_bytes()[self.before :].decode()
+
+        return wait_until(lambda: re.search(pattern, read_log()), pattern, details=read_log)
 
     def sign_in(self, client: Any) -> None:
         """Log in and assert that the server logged the client's address."""

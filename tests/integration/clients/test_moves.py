@@ -12,8 +12,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from tests.integration.clients.dovecot_server import PASSWORD
 from tests.integration.clients.moving import ENCRYPTION, TO_DOVECOT, TO_SORA, MovingTests
 from tests.integration.clients.working import Reader, Sender
-from tests.integration.proxy.proxying import Client
 from tests.integration.serving import ANNA, HOST, in_thread
+from tests.support.blocking_clients import RawClient
 from tests.support.long import long_test
 from tests.support.needs import require
 from tests.support.programs import run
@@ -106,7 +106,7 @@ class ProgramTests(MovingTests):
 
     def run_commands(self, *commands: str) -> bytes:
         """Log in through the proxy, select INBOX with CONDSTORE, and return the last command's response."""
-        client = Client(self.ports["imap"])
+        client = RawClient(self.ports["imap"])
         client.say(f"a LOGIN {ANNA} {PASSWORD}\r\nb SELECT INBOX (CONDSTORE)\r\n".encode())
         for number, command in enumerate(commands):
             client.until(b"b OK" if not number else b"%d OK" % (number - 1))

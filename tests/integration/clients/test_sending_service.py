@@ -3,10 +3,7 @@
 import json
 import os
 import smtplib
-import socketserver
 import tempfile
-import threading
-from email import message_from_bytes
 from email.message import Message
 from email.utils import parseaddr
 from pathlib import Path
@@ -23,6 +20,7 @@ from tests.support.lab import Lab
 from tests.support.long import long_test
 from tests.support.needs import require
 from tests.support.programs import free_ports
+from tests.support.smtp_sink import ReceivedMail, SmtpSink
 
 LIMIT = 120.0
 AUTHOR = "kim@example.edu"
@@ -31,42 +29,24 @@ REFUSED_TARGET = "gone@example.com"
 BODY = b"more than Postfix returns by default\r\n" * 3_000 + b"the end\r\n"
 
 
-class ServiceSession(socketserver.StreamRequestHandler):
-    server: "SendingService"
+class SendingService(SmtpSink):
+    """Takes only mail whose senders are all in the verified domain."""
 
-    def handle(self) -> None:
-        self.wfile.write(b"220 smtp.example.net\r\n")
-        for line in self.rfile:
-            if line.startswith(b"QUIT"):
-                return
-            self.wfile.write(self.answer_command(line.decode()) + b"\r\n")
+    @property
+    def taken(self) -> dict[str, Message]:
+        return {recipient: mail.message for mail in self.received for recipient in mail.recipients}
 
-    def answer_command(self, line: str) -> bytes:
-        address = line.partition("<")[2].partition(">")[0]
-        if line.startswith("MAIL"):
-            self.sender = address
-            return b"250 ok" if address else b"501 the sender is empty"
-        if line.startswith("RCPT"):
-            self.recipient = address
-            return b"550 unknown" if address == REFUSED_TARGET else b"250 ok"
-        return self.receive_message() if line.startswith("DATA") else b"250 ok"
+    def answer_sender(self, address: str) -> str:
+        return "250 ok" if address else "501 the sender is empty"
 
-    def receive_message(self) -> bytes:
-        self.wfile.write(b"354 go on\r\n")
-        message = message_from_bytes(b"".join(iter(lambda: self.rfile.readline() or b".\r\n", b".\r\n")))
-        fields = [value for name in ("From", "Sender", "Return-Path") for value in message.get_all(name, [])]
-        if not all(parseaddr(value)[1].endswith("@example.org") for value in (self.sender, *fields)):
-            return b"554 an address is not verified"
-        self.server.taken[self.recipient] = message
-        return b"250 taken"
+    def answer_recipient(self, address: str) -> str:
+        return "550 unknown" if address == REFUSED_TARGET else "250 ok"
 
-
-class SendingService(socketserver.ThreadingTCPServer):
-    daemon_threads = True
-
-    def __init__(self) -> None:
-        super().__init__(("127.0.0.1", 0), ServiceSession)
-        self.taken: dict[str, Message] = {}
+    def take_mail(self, mail: ReceivedMail) -> str:
+        fields = [value for name in ("From", "Sender", "Return-Path") for value in mail.message.get_all(name, [])]
+        if not all(parseaddr(value)[1].endswith("@example.org") for value in (mail.sender, *fields)):
+            return "554 an address is not verified"
+        return super().take_mail(mail)
 
 
 @long_test
@@ -74,12 +54,10 @@ class SendingServiceTests(unittest.SynchronousTestCase):
     def start_host(self, settings: str = "") -> None:
         require("postfix", "root")
         self.service = self.enterContext(SendingService())
-        threading.Thread(target=self.service.serve_forever, daemon=True).start()
-        self.addCleanup(self.service.shutdown)
         (port,) = free_ports(1)
         relay = f'\n[relay]\ntype = "smtp"\nsmtp_host = "127.0.0.1:{port}"\nsmtp_tls = false\n{settings}'
         self.lab = self.enterContext(Lab(relay))
-        main = plan_report_settings({}) | {"relayhost": f"[127.0.0.1]:{self.service.server_address[1]}"}
+        main = plan_report_settings({}) | {"relayhost": f"[127.0.0.1]:{self.service.port}"}
         folder = self.enterContext(tempfile.TemporaryDirectory(prefix="sora-client-", ignore_cleanup_errors=True))
         lines = "".join(f"{name} = {value}\n" for name, value in main.items())
         self.postfix = Postfix(Path(folder), self.lab.lmtp, port, main=lines)

@@ -22,6 +22,7 @@ from sora.embedded import status as cluster
 from tests.integration.embedded.embedded_states import NOBODY, OwnerProcess, StateTests, ask, run
 from tests.support.long import long_test
 from tests.support.needs import require
+from tests.support.waiting import poll_until
 
 FILE_EVENTS = ("open", "os.chmod", "os.chown", "os.mkdir", "os.remove", "os.rename", "os.symlink", "shutil.rmtree")
 
@@ -41,10 +42,7 @@ class KillTests(StateTests):
 
     async def until(self, true: Any, limit: float = 60.0) -> None:
         """Wait until something is true."""
-        deadline = reactor.seconds() + limit  # type: ignore[attr-defined]
-        while not true():
-            self.assertLess(reactor.seconds(), deadline)  # type: ignore[attr-defined]
-            await aio.sleep(reactor, 0.005)  # type: ignore[arg-type]
+        await poll_until(true, timeout=limit, pause=0.005)
 
     async def start_recovering_server(self) -> cluster.PostmasterLock:
         """Return a server that is stuck in crash recovery, because it reads from a FIFO that stays empty."""

@@ -27,6 +27,7 @@ from sora.storage.postgres.connection.pool import ConnectionPool
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.connection.statement import SqlStatement
 from tests.integration.database import DatabaseTests, server
+from tests.support.waiting import poll_until
 
 SERIALIZATION = "DO $$ BEGIN RAISE EXCEPTION USING ERRCODE = '40001'; END $$"
 SLEEPERS = (
@@ -52,11 +53,6 @@ class AdapterTests(DatabaseTests):
     @property
     def pool(self) -> ConnectionPool:
         return self.store.pool
-
-    async def until(self, what: Any) -> None:
-        """Wait until something observable holds; the test's own timeout is the limit."""
-        while not what():
-            await sleep(reactor, 0.01)
 
     def kill(self, pattern: str = "%") -> None:
         """End the store's pooled server processes, as an administrator would."""
@@ -86,7 +82,7 @@ class AdapterTests(DatabaseTests):
                 asking = start(store.database.fetch("SELECT pg_backend_pid()"))
             else:
                 asking = start(store.database.change("DELETE FROM bodies"))
-            await self.until(lambda connection=connection: connection.is_busy)
+            await poll_until(lambda connection=connection: connection.is_busy)
             connection.asked_at -= 3_600.0
             if statement == "read":
                 # Reading is tried again, on another connection.
@@ -127,21 +123,21 @@ class AdapterTests(DatabaseTests):
         await self.database.fetch("SELECT 1")
         self.kill()
         self.assertEqual(await self.database.fetch("SELECT 2"), [(2,)])
-        await self.until(lambda: self.pool.counters.lost >= 1)
+        await poll_until(lambda: self.pool.counters.lost >= 1)
 
     async def test_database_read_is_retried_if_its_connection_is_killed(self) -> None:
         database = (await self.open(max_connections=1)).database
         [(first,)] = await database.fetch("SELECT pg_backend_pid()")
         slow_at_first = "SELECT 3 FROM pg_sleep(CASE pg_backend_pid() WHEN %(first)s THEN 30 ELSE 0 END)"
         reading = start(database.fetch(slow_at_first, {"first": first}))
-        await self.until(lambda: self.sql(SLEEPERS)[0][0] > 0)
+        await poll_until(lambda: self.sql(SLEEPERS)[0][0] > 0)
         self.kill("%pg_sleep%")
         self.assertEqual(await reading, [(3,)])
 
     # Covers D5 of docs/develop/test-cases.md.
     async def test_database_write_is_not_retried_if_its_connection_dies(self) -> None:
         changing = start(self.database.change("SELECT 3 FROM pg_sleep(30)"))
-        await self.until(lambda: self.sql(SLEEPERS)[0][0] > 0)
+        await poll_until(lambda: self.sql(SLEEPERS)[0][0] > 0)
         trips = self.pool.counters.round_trips
         self.kill("%pg_sleep%")
         with self.assertRaises(CommitUnknown):
@@ -152,11 +148,11 @@ class AdapterTests(DatabaseTests):
     async def test_cancelled_query_stops_in_postgresql_and_the_connection_stays_usable(self) -> None:
         await self.database.fetch("SELECT 1")
         waiting = start(self.database.fetch("SELECT pg_sleep(30)"))
-        await self.until(lambda: self.sql(SLEEPERS)[0][0] > 0)
+        await poll_until(lambda: self.sql(SLEEPERS)[0][0] > 0)
         waiting.cancel()
         with self.assertRaises(CancelledError):
             await waiting
-        await self.until(lambda: self.pool.in_use_count == 0)
+        await poll_until(lambda: self.pool.in_use_count == 0)
         self.assertEqual(self.sql(SLEEPERS), [(0,)])
         self.assertEqual((self.pool.counters.cancelled, self.pool.counters.lost), (1, 0))
         self.assertEqual(await self.database.fetch("SELECT 1"), [(1,)])
@@ -166,7 +162,7 @@ class AdapterTests(DatabaseTests):
         with self.assertRaises(psycopg2.errors.DivisionByZero):
             await self.pool.run(lambda c: c.query("BEGIN; CREATE TABLE t (x int); SELECT 1 / 0"))
         await self.pool.run(lambda c: c.query("BEGIN; CREATE TABLE t (x int)"))
-        await self.until(lambda: self.pool.in_use_count == 0)
+        await poll_until(lambda: self.pool.in_use_count == 0)
         self.assertEqual(self.pool.counters.rolled_back, 2)
         self.assertEqual(self.sql("SELECT to_regclass('t')"), [(None,)])
         self.assertEqual(
@@ -187,11 +183,11 @@ class AdapterTests(DatabaseTests):
             await transaction.fetch("SELECT pg_sleep(30)")
 
         working = self.database.transact(body)
-        await self.until(lambda: self.sql(SLEEPERS)[0][0] > 0)
+        await poll_until(lambda: self.sql(SLEEPERS)[0][0] > 0)
         working.cancel()
         with self.assertRaises(CancelledError):
             await working
-        await self.until(lambda: self.pool.in_use_count == 0)
+        await poll_until(lambda: self.pool.in_use_count == 0)
         self.assertEqual(self.sql("SELECT to_regclass('t')"), [(None,)])
 
     async def test_database_pool_raises_a_busy_error_if_no_connection_becomes_free_in_time(self) -> None:
@@ -202,7 +198,7 @@ class AdapterTests(DatabaseTests):
         holding.cancel()
         with self.assertRaises(CancelledError):
             await holding
-        await self.until(lambda: store.pool.in_use_count == 0)
+        await poll_until(lambda: store.pool.in_use_count == 0)
         self.assertEqual(await store.database.fetch("SELECT 1"), [(1,)])
 
     async def test_database_pool_raises_a_busy_error_at_once_if_its_wait_queue_is_full(self) -> None:
@@ -229,14 +225,14 @@ class AdapterTests(DatabaseTests):
     async def test_dead_database_connections_leak_no_file_descriptor_or_event_loop_registration(self) -> None:
         await gatherResults([start(self.database.fetch("SELECT pg_sleep(0.02)")) for _ in range(2)])
         # A connection that is killed while it opens makes the pool pause, and refuse requests meanwhile.
-        await self.until(lambda: len(self.pool.connections) == 2)
+        await poll_until(lambda: len(self.pool.connections) == 2)
         before = len(os.listdir("/proc/self/fd"))
         for _ in range(3):
             killed = set(self.pool.connections)
             self.kill()
             await self.database.fetch("SELECT 1")
-            await self.until(lambda killed=killed: self.pool.connections and killed.isdisjoint(self.pool.connections))
-        await self.until(lambda: self.pool.counters.lost >= 3 and len(os.listdir("/proc/self/fd")) <= before)
+            await poll_until(lambda killed=killed: self.pool.connections and killed.isdisjoint(self.pool.connections))
+        await poll_until(lambda: self.pool.counters.lost >= 3 and len(os.listdir("/proc/self/fd")) <= before)
         watched = [one for one in reactor.getReaders() if isinstance(one, DatabaseConnection)]
         self.assertEqual([one for one in watched if not one.is_alive], [])
 
@@ -316,7 +312,7 @@ class AdapterTests(DatabaseTests):
             await transaction.fetch("INSERT INTO t VALUES (1)")
 
         working = self.database.transact(body)
-        await self.until(lambda: self.sql("SELECT 1 FROM pg_stat_activity WHERE query = 'COMMIT' AND state = 'active'"))
+        await poll_until(lambda: self.sql("SELECT 1 FROM pg_stat_activity WHERE query = 'COMMIT' AND state = 'active'"))
         self.kill("COMMIT")
         with self.assertRaises(CommitUnknown):
             await working
@@ -340,7 +336,7 @@ class AdapterTests(DatabaseTests):
                 answered = await self.database.fetch("SELECT 1") == [(1,)]
             except DatabaseUnavailable:
                 await sleep(reactor, 0.02)
-        await self.until(lambda: self.store.feed.is_connected)
+        await poll_until(lambda: self.store.feed.is_connected)
         self.flushLoggedErrors(DatabaseUnavailable)
 
 

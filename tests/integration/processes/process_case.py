@@ -1,19 +1,19 @@
 """The base of tests that run the server as a process of its own."""
 
-import contextlib
 import imaplib
-import signal
-import subprocess
 import tempfile
 import time
+from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 from twisted.trial import unittest
 
-from tests.support.programs import BIN, CHECKOUT, die_with_parent, free_ports, wait_until_listening
+from tests.support.programs import CHECKOUT, free_ports
+from tests.support.server import TWISTD_WITH_LOGGER, launch_cold, start_sora, stop_sora
+from tests.support.waiting import wait_until
 from tests.support.warm import Program, Started
 
-START = ("twistd", "--nodaemon", "--pidfile=", "--logger", "sora.observe.log.observer")
 SERVERS = (
     '[auth]\nbcrypt_cost = 10\n[servers.imap]\naddr = "127.0.0.1:{imap}"\n[servers.lmtp]\naddr = "127.0.0.1:{lmtp}"\n'
 )
@@ -48,45 +48,36 @@ class ProcessTests(unittest.SynchronousTestCase):
         name: str = "sora",
         *options: str,
         ports: tuple[int, ...] | None = None,
-        start: tuple[str, ...] = START,
+        start: tuple[str, ...] = TWISTD_WITH_LOGGER,
         is_warm: bool = True,
         folder: Path = CHECKOUT,
     ) -> Started:
         """Start the server and wait until its ports answer. Unless it `is_warm`, it imports everything itself."""
-        words = (name, "--try", "--config", str(self.config), *options)
-        with self.output.open("ab") as output, self.log.open("ab") as log:
-            process: Started
-            if not is_warm:
-                process = subprocess.Popen(
-                    [str(BIN / start[0]), *start[1:], *words],
-                    cwd=folder,
-                    stdin=subprocess.DEVNULL,
-                    stdout=output,
-                    stderr=log,
-                    start_new_session=True,
-                    preexec_fn=die_with_parent,  # noqa: PLW1509  calls nothing that takes a lock
-                )
-            else:
-                process = Program(*start, *words, stdout=output, stderr=log, cwd=folder)
+        process = start_sora(
+            self.config,
+            self.log,
+            *options,
+            ports=(self.imap, self.lmtp) if ports is None else ports,
+            command=(*start, name, "--try"),
+            output=self.output,
+            cwd=folder,
+            launch=Program if is_warm else launch_cold,
+        )
         self.addCleanup(stop_sora, process)
-        for port in ports if ports is not None else (self.imap, self.lmtp):
-            wait_until_listening(port, process, self.log)
         return process
+
+    def until(self, condition: Callable[[], Any], what: str = "a condition") -> Any:
+        """Return the first true result of a condition. A failure shows the server's log."""
+        return wait_until(condition, what, timeout=LIMIT, details=self.log.read_text)
 
     def wait_for_log(self, text: str, log: Path | None = None) -> None:
         """Wait until the server has logged something."""
         file = log or self.log
-        deadline = time.monotonic() + LIMIT
-        while not file.exists() or text not in file.read_text():
-            self.assertLess(time.monotonic(), deadline, self.log.read_text())
-            time.sleep(0.05)
+        self.until(lambda: file.exists() and text in file.read_text(), text)
 
     def wait_for_output(self, wanted: str) -> str:
         """Wait until the standard output contains a text, and return all of it."""
-        deadline = time.monotonic() + LIMIT
-        while wanted not in self.output.read_text():
-            self.assertLess(time.monotonic(), deadline, self.log.read_text())
-            time.sleep(0.02)
+        self.until(lambda: wanted in self.output.read_text(), wanted)
         return self.output.read_text()
 
     def password(self) -> str:
@@ -110,14 +101,3 @@ class ProcessTests(unittest.SynchronousTestCase):
                 self.assertIn("UNAVAILABLE", str(error))
                 self.assertLess(time.monotonic(), deadline, self.log.read_text())
                 time.sleep(0.1)
-
-
-def stop_sora(process: Started) -> int:
-    """Stop a server as a supervisor does."""
-    if process.poll() is None:
-        process.send_signal(signal.SIGTERM)
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            process.wait(LIMIT)
-    if process.poll() is None:
-        process.kill()
-    return process.wait()

@@ -1,8 +1,6 @@
 """Cluster nodes on real sockets discover each other and reject outsiders."""
 
 import os
-import time
-from collections.abc import Callable
 
 import attrs
 from twisted.internet import reactor as default_reactor
@@ -22,6 +20,7 @@ from sora.observe.meters import read_value
 from tests.support.long import long_test
 from tests.support.needs import require
 from tests.support.programs import free_ports
+from tests.support.waiting import poll_until
 
 KEY, OTHER = bytes(range(32)), bytes(32)
 
@@ -62,13 +61,6 @@ class ClusterTests(unittest.TestCase):
         self.nodes.append(node)
         return node
 
-    async def until(self, met: Callable[[], bool], limit: float = 50.0) -> None:
-        """Wait until a condition is true."""
-        began = time.monotonic()
-        while not met():
-            self.assertLess(time.monotonic() - began, limit, "it takes too long")
-            await aio.sleep(default_reactor, 0.01)  # type: ignore[arg-type]
-
     def know_each_other(self) -> bool:
         names = sorted(node.settings.node_id for node in self.nodes)
         return all([one.name for one in node.membership.living_nodes] == names for node in self.nodes)
@@ -76,11 +68,11 @@ class ClusterTests(unittest.TestCase):
     async def test_cluster_nodes_discover_each_other_and_receive_each_broadcast_once(self) -> None:
         for number in range(4):
             self.start(f"node-{number}")
-        await self.until(self.know_each_other)
+        await poll_until(self.know_each_other)
         self.nodes[2].publish_fact(KICK, "a", {"name": "ann@example.org"})
-        await self.until(lambda: all(self.received[f"node-{number}"] for number in (0, 1, 3)))
+        await poll_until(lambda: all(self.received[f"node-{number}"] for number in (0, 1, 3)))
         self.nodes[2].publish_fact(KICK, "b", {"name": "bob@example.org"})
-        await self.until(lambda: all(len(self.received[f"node-{number}"]) > 1 for number in (0, 1, 3)))
+        await poll_until(lambda: all(len(self.received[f"node-{number}"]) > 1 for number in (0, 1, 3)))
         self.assertEqual(
             [[fact.key for fact in self.received[f"node-{number}"]] for number in (0, 1, 3)], [["a", "b"]] * 3
         )
@@ -91,7 +83,7 @@ class ClusterTests(unittest.TestCase):
         require("IPv6")
         self.start("node-1", host="::1")
         self.start("node-2", host="::")
-        await self.until(self.know_each_other)
+        await poll_until(self.know_each_other)
         self.assertEqual(self.nodes[1].own_address, f"[::1]:{self.nodes[1].settings.bind_port}")
 
     @long_test
@@ -99,7 +91,7 @@ class ClusterTests(unittest.TestCase):
         self.start("node-1")
         self.start("stranger", keys=(OTHER,))
         self.start("staging", cluster="staging")
-        await self.until(lambda: self.drops().get("stranger", 0) > 0 and self.drops().get("forged", 0) > 0)
+        await poll_until(lambda: self.drops().get("stranger", 0) > 0 and self.drops().get("forged", 0) > 0)
         self.assertEqual(
             [[one.name for one in node.membership.living_nodes] for node in self.nodes],
             [["node-1"], ["stranger"], ["staging"]],
@@ -110,15 +102,15 @@ class ClusterTests(unittest.TestCase):
         self.start("node-1", keys=(KEY, OTHER))
         self.start("node-2", keys=(OTHER, KEY))
         self.start("node-3", keys=(KEY, OTHER))
-        await self.until(self.know_each_other)
+        await poll_until(self.know_each_other)
 
     @long_test
     async def test_cluster_removes_a_node_that_shuts_down_without_waiting_for_a_failure(self) -> None:
         for number in range(3):
             self.start(f"node-{number}")
-        await self.until(self.know_each_other)
+        await poll_until(self.know_each_other)
         await self.nodes.pop().stop()
-        await self.until(self.know_each_other)
+        await poll_until(self.know_each_other)
         # A node that had only fallen silent would count as dead.
         self.assertEqual([node.membership.others["node-2"].claim.state for node in self.nodes], [MemberState.LEFT] * 2)
 
@@ -127,7 +119,7 @@ class ClusterTests(unittest.TestCase):
         self.patch(node_module, "COMPARE_INTERVAL", 0.0)
         self.start("node-1")
         self.start("node-2")
-        await self.until(self.know_each_other)
+        await poll_until(self.know_each_other)
         self.assertEqual(self.nodes[1].list_joining_troubles(), [])
 
     async def test_invalid_cluster_messages_are_dropped_and_counted(self) -> None:
@@ -145,7 +137,7 @@ class ClusterTests(unittest.TestCase):
             SealFlaw.OVERSIZED: bytes(MESSAGE_MAX + 1),
             SealFlaw.MALFORMED: seal.seal_message(b'["sing","127.0.0.1:9"]', run),
         }
-        await self.until(lambda: sockets.send(node.own_address, good))
+        await poll_until(lambda: sockets.send(node.own_address, good))
         for message in (
             *wrong.values(),
             good[:20],
@@ -153,7 +145,7 @@ class ClusterTests(unittest.TestCase):
             seal.seal_message(b"[" * 100_000, run),
         ):
             self.assertTrue(sockets.send(node.own_address, message))
-        await self.until(lambda: sum(self.drops().values()) == 7)
+        await poll_until(lambda: sum(self.drops().values()) == 7)
         self.assertEqual(self.drops(), {"replayed": 1, "forged": 1, "oversized": 1, "malformed": 4})
 
     async def test_cluster_node_reports_a_configuration_error_if_its_bind_address_is_in_use(self) -> None:

@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 from sora.embedded.postgres import find_running_server
-from tests.integration.processes.process_case import DEMO, LIMIT, START, ProcessTests, stop_sora
+from tests.integration.processes.process_case import DEMO, LIMIT, ProcessTests
 from tests.support import warm
 from tests.support.long import long_test
 from tests.support.prepared import make_state
@@ -21,6 +21,7 @@ from tests.support.programs import (
     run,
     wait_until_listening,
 )
+from tests.support.server import TWISTD, TWISTD_WITH_LOGGER, stop_sora
 from tests.support.warm import Program
 
 
@@ -142,8 +143,7 @@ class EmbeddedDefaultsTests(ProcessTests):
     def test_configured_log_format_applies_without_twistd_options(self) -> None:
         make_state(self.state)
         self.configure('[logging]\nformat = "json"\n')
-        start = START[: START.index("--logger")]
-        process = self.twistd(start=start, is_warm=False)
+        process = self.twistd(start=TWISTD, is_warm=False)
         self.wait_for_log("listening on")
         stop_sora(process)
         lines = [json.loads(line) for line in self.log.read_text().splitlines()]
@@ -152,7 +152,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         )
         # With twistd's --logfile option, the log goes there in twistd's format.
         self.log.write_text("")
-        process = self.twistd(start=(*start, f"--logfile={self.directory}/twistd.log"))
+        process = self.twistd(start=(*TWISTD, f"--logfile={self.directory}/twistd.log"))
         self.wait_for_log(f"listening on 127.0.0.1:{self.imap}", self.directory / "twistd.log")
         # The children's log lines are forwarded.
         self.wait_for_log('"slot": "0"', self.directory / "twistd.log")
@@ -195,7 +195,9 @@ class ProductionModeTests(ProcessTests):
         other, free = free_ports(2)
         with self.output.open("wb") as output, self.log.open("ab") as log:
             ports = ("--ports", f"imap={other} lmtp={free}")
-            process = Program(*START, "sora", "--config", str(self.config), *ports, stdout=output, stderr=log)
+            process = Program(
+                *TWISTD_WITH_LOGGER, "sora", "--config", str(self.config), *ports, stdout=output, stderr=log
+            )
         self.addCleanup(stop_sora, process)
         wait_until_listening(other, process, self.log)
         wait_until_listening(free, process, self.log)
@@ -212,7 +214,9 @@ class FailureTests(ProcessTests):
 
     def complaint(self, name: str = "sora") -> str:
         """Start a server that must fail, and return its output."""
-        done = warm.run(*START, name, "--config", str(self.config), env=environment(self.directory), expect=1)
+        done = warm.run(
+            *TWISTD_WITH_LOGGER, name, "--config", str(self.config), env=environment(self.directory), expect=1
+        )
         said = done.stdout + done.stderr
         self.assertNotIn("Traceback", said)
         self.assertNotIn("Unhandled", said)

@@ -4,11 +4,12 @@ import os
 import signal
 from pathlib import Path
 
-from tests.integration.processes.process_case import DEMO, SERVERS, START, ProcessTests
+from tests.integration.processes.process_case import DEMO, SERVERS, ProcessTests
 from tests.support import warm
 from tests.support.long import long_test
 from tests.support.prepared import make_state
 from tests.support.programs import environment, wait_until_listening
+from tests.support.server import TWISTD_WITH_LOGGER
 from tests.support.warm import Program
 
 
@@ -27,7 +28,7 @@ class StateDirectoryTests(ProcessTests):
 
     def serve(self, cwd: Path, *options: str) -> Program:
         with self.log.open("ab") as log:
-            words = (*START, "sora", "--try", "--config", str(self.config), *options)
+            words = (*TWISTD_WITH_LOGGER, "sora", "--try", "--config", str(self.config), *options)
             process = Program(*words, stdout=log, stderr=log, cwd=cwd)
         self.addCleanup(self.stop, process)
         wait_until_listening(self.imap, process, self.log)

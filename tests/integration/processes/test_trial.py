@@ -5,15 +5,15 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 import urllib.request
 from typing import Any
 
-from tests.integration.processes.process_case import DEMO, LIMIT, START, ProcessTests, stop_sora
+from tests.integration.processes.process_case import DEMO, LIMIT, ProcessTests
 from tests.support.blocking_clients import BlockingJmapClient
 from tests.support.long import long_test
 from tests.support.prepared import make_state
 from tests.support.programs import CHECKOUT, die_with_parent, free_ports, run
+from tests.support.server import TWISTD_WITH_LOGGER, stop_sora
 from tests.support.warm import Program
 
 DEFAULT_SERVERS = ("imap", "lmtp", "imaps", "managesieve", "http")
@@ -36,7 +36,8 @@ class TrialTests(ProcessTests):
         words = ("--state", str(self.state), "--ports", " ".join(f"{name}={port}" for name, port in ports.items()))
         with self.output.open("ab") as output, self.log.open("ab") as log:
             self.addCleanup(
-                stop_sora, Program(*START, "sora", "--try", *words, stdout=output, stderr=log, cwd=CHECKOUT)
+                stop_sora,
+                Program(*TWISTD_WITH_LOGGER, "sora", "--try", *words, stdout=output, stderr=log, cwd=CHECKOUT),
             )
         self.wait_for_output("ls '")
         return ports
@@ -63,11 +64,7 @@ class TrialTests(ProcessTests):
     def wait_for_mail(self, client: BlockingJmapClient, text: str) -> Any:
         """Return the ids of the messages in the inbox that have a text, as soon as there is one."""
         wanted = {"inMailbox": client.list_mailboxes()["INBOX"]["id"], "text": text}
-        deadline = time.monotonic() + LIMIT
-        while not (ids := client.call("Email/query", filter=wanted)["ids"]):
-            self.assertLess(time.monotonic(), deadline, self.log.read_text())
-            time.sleep(0.05)
-        return ids
+        return self.until(lambda: client.call("Email/query", filter=wanted)["ids"], text)
 
     def test_printed_commands_deliver_by_lmtp_and_read_by_imap_and_pop3(self) -> None:
         make_state(self.state)

@@ -62,14 +62,6 @@ class WorkerTests(ProcessTests):
         self.wait_for_output("ls '")
         return process
 
-    def until(self, question: Callable[[], object], limit: float = LIMIT) -> float:
-        """Wait until something is true; returns how long that took."""
-        began = time.monotonic()
-        while not question():
-            self.assertLess(time.monotonic() - began, limit, self.log.read_text())
-            time.sleep(0.02)
-        return time.monotonic() - began
-
     def client(self) -> imaplib.IMAP4:
         """Sign in and select the inbox."""
         client = imaplib.IMAP4(HOST, self.imap, timeout=LIMIT)

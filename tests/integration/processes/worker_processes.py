@@ -5,8 +5,9 @@ import os
 import smtplib
 import socket
 import threading
-import time
 from pathlib import Path
+
+from tests.support.waiting import wait_until
 
 DEMO = "demo@example.org"
 HOST = "127.0.0.1"
@@ -122,11 +123,12 @@ class Senders:
     def wait_for(self, count: int, limit: float = 30.0) -> None:
         """Wait until so many messages more were acknowledged."""
         wanted = len(self.acknowledged) + count
-        deadline = time.monotonic() + limit
-        while len(self.acknowledged) < wanted:
-            if time.monotonic() > deadline:
-                raise AssertionError(f"only {len(self.acknowledged)} messages were taken; {self.refused[-3:]}")
-            time.sleep(0.01)
+        wait_until(
+            lambda: len(self.acknowledged) >= wanted,
+            f"{wanted} acknowledged messages",
+            timeout=limit,
+            details=lambda: f"{len(self.acknowledged)} were taken; the last refusals: {self.refused[-3:]}",
+        )
 
     def _run(self, thread: int) -> None:
         number = 0

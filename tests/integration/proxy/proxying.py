@@ -1,6 +1,5 @@
 """Fixtures for proxies in front of real servers and of scripted, misbehaving servers."""
 
-import socket
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -49,49 +48,6 @@ class ScriptedServer(Protocol):
                 answer(self, words[0])
             else:
                 self.transport.write(answer.replace(b"TAG", words[0]))
-
-
-class Client:
-    """A blocking client that sends and reads raw bytes."""
-
-    def __init__(self, port: int, *, source: str = HOST) -> None:
-        self.socket = socket.create_connection((HOST, port), TIMEOUT, (source, 0))
-        self._file = self.socket.makefile("rb")
-        self.greeting = self.line()
-
-    def say(self, data: bytes) -> None:
-        """Send octets."""
-        self.socket.sendall(data)
-
-    def line(self) -> bytes:
-        """Return the next line, empty at the end."""
-        return self._file.readline()
-
-    def ask(self, data: bytes) -> bytes:
-        """Send a line and return the next one."""
-        self.say(data + b"\r\n")
-        return self.line()
-
-    def until(self, start: bytes) -> list[bytes]:
-        """Return the lines up to and including the first that begins with `start`, or until the connection ends."""
-        lines = []
-        while line := self.line():
-            lines.append(line)
-            if line.startswith(start):
-                break
-        return lines
-
-    def rest(self) -> bytes:
-        """Return all that comes until the other side ends."""
-        try:
-            return self._file.read()
-        except ConnectionResetError:
-            return b"(reset)"
-
-    def close(self) -> None:
-        """Hang up."""
-        self._file.close()
-        self.socket.close()
 
 
 class ProxyTests(ServiceTests):

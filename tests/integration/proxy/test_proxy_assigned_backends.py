@@ -1,16 +1,17 @@
 """Tests of accounts that are assigned to one backend, and of moving them to another."""
 
 from sora.app.single_process import SingleProcessServer
-from tests.integration.proxy.proxying import Client, ProxyTests, ScriptedServer
+from tests.integration.proxy.proxying import ProxyTests, ScriptedServer
 from tests.integration.serving import ANNA, HOST, PASSWORD, in_thread
+from tests.support.blocking_clients import RawClient
 from tests.support.long import long_test
 
 LMTP = {b"LHLO": b"250 behind\r\n", b"MAIL": b"250 OK\r\n", b"DATA": b"354 go\r\n", b".": b"250 kept\r\n"}
 
 
-def signed_in(port: int) -> Client:
+def signed_in(port: int) -> RawClient:
     """Return a client that has tried to sign in; `greeting` is the answer."""
-    client = Client(port)
+    client = RawClient(port)
     client.greeting = client.ask(f'a LOGIN {ANNA} "{PASSWORD}"'.encode())
     return client
 
@@ -108,8 +109,8 @@ remote_addrs = [{addresses}]
         await self.store.accounts.set_backend(self.account, f"{HOST}:{one}")
         sora, port = await self.start_proxy_with_database("lmtp_proxy", one)
 
-        def begin() -> Client:
-            client = Client(port)
+        def begin() -> RawClient:
+            client = RawClient(port)
             client.say(b"LHLO mx\r\n")
             client.until(b"250 ")
             client.say(b"MAIL FROM:<>\r\nRCPT TO:<anna@example.org>\r\nDATA\r\n")
@@ -141,7 +142,7 @@ remote_addrs = [{addresses}]
         _, port = await self.start_proxy_with_database("lmtp_proxy", one, two)
 
         def deliver() -> list[bytes]:
-            client = Client(port)
+            client = RawClient(port)
             client.say(b"LHLO mx\r\n")
             client.until(b"250 ")
             client.say(b"MAIL FROM:<>\r\nRCPT TO:<Anna+x@example.org>\r\nRCPT TO:<b@example.org>\r\nDATA\r\n")

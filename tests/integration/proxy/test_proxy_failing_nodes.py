@@ -13,6 +13,7 @@ import ssl
 import time
 from collections.abc import Callable
 from contextlib import closing
+from pathlib import Path
 from typing import Any, Final
 
 from twisted.internet import reactor
@@ -30,6 +31,7 @@ from tests.integration.serving import HOST, PASSWORD, PASSWORD_HASH, TIMEOUT, Se
 from tests.support import warm
 from tests.support.long import long_test
 from tests.support.programs import CHECKOUT, environment, free_ports
+from tests.support.server import start_sora
 from tests.unit.net.authorities import ROOT, Authority
 
 USERS: Final = [f"user{number}@example.org" for number in range(4)]
@@ -164,9 +166,7 @@ class FailingNodeTests(ServiceTests):
             text += f'addr = "{address}:{self.node_ports[server]}"\n'
         config = self.state / f"{name}.toml"
         config.write_text(text)
-        with open(f"{name}.log", "ab") as log:
-            command = ("twistd", "-n", "--pidfile=", "sora", "--config", str(config))
-            node = warm.Program(*command, stdout=log, stderr=log, env=environment(self.state))
+        node = start_sora(config, Path(f"{name}.log"), env=environment(self.state))
         self.addCleanup(node.wait)
         self.addCleanup(node.kill)
         return node

@@ -14,9 +14,10 @@ from twisted.internet.threads import deferToThread
 from sora.app.control.client import shorten_socket_path
 from sora.app.single_process import SingleProcessServer
 from sora.config.load import load_configuration
-from tests.integration.proxy.proxying import Client, ProxyTests
+from tests.integration.proxy.proxying import ProxyTests
 from tests.integration.serving import ANNA, HOST, PASSWORD, TIMEOUT
 from tests.support import warm
+from tests.support.blocking_clients import RawClient
 from tests.support.long import long_test
 from tests.support.programs import environment, free_ports
 
@@ -43,8 +44,8 @@ class ProxyHostTests(ProxyTests):
         command = ("sora-admin", *words, "--config", str(self.config))
         return await deferToThread(partial(warm.run, *command, env=environment(self.state), expect=expect))
 
-    async def sign_in(self, port: int, user: str = ANNA) -> tuple[Client, bytes]:
-        client = await deferToThread(Client, port)
+    async def sign_in(self, port: int, user: str = ANNA) -> tuple[RawClient, bytes]:
+        client = await deferToThread(RawClient, port)
         self.addCleanup(client.close)
         return client, await deferToThread(client.ask, f'a LOGIN {user} "{PASSWORD}"'.encode())
 

@@ -9,15 +9,16 @@ from typing import Any
 from wsproto.connection import CLIENT, Connection
 from wsproto.events import TextMessage
 
-from tests.integration.proxy.proxying import Client, ProxyTests
+from tests.integration.proxy.proxying import ProxyTests
 from tests.integration.servers.user_api_clients import Browser
 from tests.integration.serving import ANNA, HOST, PASSWORD, TIMEOUT, in_thread, message
+from tests.support.blocking_clients import RawClient
 from tests.support.long import long_test
 
 TABLE = f'[servers.http_user_api]\naddr = "{HOST}:0"'
 
 
-class HttpClient(Client):
+class HttpClient(RawClient):
     """A client that expects no greeting."""
 
     def line(self) -> bytes:

@@ -8,8 +8,9 @@ from typing import Any
 
 from sora.core import limits
 from tests.integration.proxy.conversations import GREETING, LOGIN, WELCOME, signed_in
-from tests.integration.proxy.proxying import Client, ProxyTests, ScriptedServer, hang_up
+from tests.integration.proxy.proxying import ProxyTests, ScriptedServer, hang_up
 from tests.integration.serving import ANNA, HOST, PASSWORD, in_thread, message
+from tests.support.blocking_clients import RawClient
 from tests.support.long import long_test
 from tests.unit.net.authorities import LEAF, MIDDLE, ROOT
 
@@ -23,7 +24,7 @@ class ImapProxyTests(ProxyTests):
         self.assertIsNone(sora.roles.storage)
 
         def talk() -> tuple[bytes, bytes, bytes, list[bytes]]:
-            client = Client(port)
+            client = RawClient(port)
             wrong = client.ask(b"a LOGIN anna@example.org wrong")
             right = client.ask(b"b " + LOGIN)
             client.say(b"c SELECT INBOX\r\nd LOGOUT\r\n")
@@ -44,7 +45,7 @@ class ImapProxyTests(ProxyTests):
         _, port = await self.proxy("imap_proxy", backend.ports["imap"])
 
         def talk(said: bytes) -> list[bytes]:
-            client = Client(port)
+            client = RawClient(port)
             client.say(said)
             # A client that half-closes after its commands still gets their responses.
             client.socket.shutdown(1)
@@ -112,11 +113,11 @@ class ImapProxyTests(ProxyTests):
     async def test_imap_proxy_answers_unavailable_if_the_backend_dies_during_login(self) -> None:
         dying, _ = self.start_scripted_server(GREETING, {**WELCOME, b"LOGIN": hang_up})
         sora, port = await self.proxy("imap_proxy", dying, settings='remote_balance = "turns"')
-        answer = await in_thread(lambda: Client(port).ask(b"a " + LOGIN))
+        answer = await in_thread(lambda: RawClient(port).ask(b"a " + LOGIN))
         self.assertTrue(answer.startswith(b"a NO [UNAVAILABLE]"), answer)
         backend = await self.backend()
         _, port = await self.proxy("imap_proxy", dying, backend.ports["imap"], settings='remote_balance = "turns"')
-        answers = [await in_thread(lambda: Client(port).ask(b"a " + LOGIN)) for _ in range(4)]
+        answers = [await in_thread(lambda: RawClient(port).ask(b"a " + LOGIN)) for _ in range(4)]
         self.assertEqual(sum(one.startswith(b"a OK") for one in answers), 2, answers)
         await self.wait_until_disconnected(sora)
 
@@ -159,14 +160,14 @@ class ImapProxyTests(ProxyTests):
 
         def provoke_failures() -> bytes:
             first = signed_in(port)
-            many = Client(port).ask(b"a " + LOGIN)
+            many = RawClient(port).ask(b"a " + LOGIN)
             for said in (
                 b"a LOGIN nobody wrong\r\n",
                 b"a AUTHENTICATE PLAIN\r\n*\r\n",
                 b"a AUTHENTICATE PLAIN ===\r\n",
                 b"a",
             ):
-                client = Client(port)
+                client = RawClient(port)
                 client.say(said)
                 client.close()
             first.close()
@@ -184,7 +185,7 @@ class ImapProxyTests(ProxyTests):
         self.sql("UPDATE secrets SET networks = '{127.0.0.2/32}'")
 
         def try_login(source: str) -> bytes:
-            client = Client(port, source=source)
+            client = RawClient(port, source=source)
             answer = client.ask(b"a " + LOGIN)
             client.close()
             return answer
@@ -198,7 +199,7 @@ class ImapProxyTests(ProxyTests):
         sora, port = await self.proxy("imap_proxy", backend.ports["imap"])
 
         def flood(data: bytes) -> bytes:
-            client = Client(port)
+            client = RawClient(port)
             try:
                 for _ in range(200):
                     client.say(data)
@@ -217,7 +218,7 @@ class ImapProxyTests(ProxyTests):
         _, port = await self.proxy("imap_proxy", backend.ports["imap"], settings="tls_use_starttls = true")
 
         def talk() -> bytes:
-            client = Client(port)
+            client = RawClient(port)
             client.say(b"a STARTTLS\r\nb " + LOGIN + b"\r\n")
             return client.rest()
 
@@ -238,7 +239,7 @@ class ImapProxyTests(ProxyTests):
             _, port = await self.proxy(
                 "imap_proxy", scripted, settings="remote_tls_use_starttls = true\nconnect_timeout = '1s'"
             )
-            answer = await in_thread(lambda port=port: Client(port).ask(b"a " + LOGIN))
+            answer = await in_thread(lambda port=port: RawClient(port).ask(b"a " + LOGIN))
             self.assertTrue(answer.startswith(b"a NO [UNAVAILABLE]"), (what, answer))
             self.assertFalse([line for line in heard if b"AUTHENTICATE" in line or b"LOGIN" in line], what)
 
@@ -249,7 +250,7 @@ class ImapProxyTests(ProxyTests):
         good = f'remote_tls = true\nremote_tls_ca_file = "{certificate}"'
         for settings, outcome in ((good, b"a OK"), ("remote_tls = true", b"a NO [UNAVAILABLE]")):
             _, port = await self.proxy("imap_proxy", backend.ports["imaps"], settings=settings)
-            answer = await in_thread(lambda port=port: Client(port).ask(b"a " + LOGIN))
+            answer = await in_thread(lambda port=port: RawClient(port).ask(b"a " + LOGIN))
             self.assertTrue(answer.startswith(outcome), answer)
 
     @long_test
@@ -266,7 +267,7 @@ class ImapProxyTests(ProxyTests):
         own = f'remote_tls_cert_file = "{shown}"\nremote_tls_key_file = "{key}"\n'
         for settings, outcome in ((there + own, b"a OK"), (there, b"a NO [UNAVAILABLE]")):
             _, port = await self.proxy("imap_proxy", backend.ports["strict"], settings=settings)
-            answer = await in_thread(lambda port=port: Client(port).ask(b"a " + LOGIN))
+            answer = await in_thread(lambda port=port: RawClient(port).ask(b"a " + LOGIN))
             self.assertTrue(answer.startswith(outcome), answer)
 
     @long_test
@@ -274,7 +275,7 @@ class ImapProxyTests(ProxyTests):
         for greeting in (b"", b"+OK POP3 ready\r\n", b"220 smtp ESMTP\r\n", b"* BYE too many\r\n", b"x" * 100_000):
             scripted, heard = self.start_scripted_server(greeting)
             _, port = await self.proxy("imap_proxy", scripted, settings="connect_timeout = '1s'")
-            answer = await in_thread(lambda port=port: Client(port).ask(b"a " + LOGIN))
+            answer = await in_thread(lambda port=port: RawClient(port).ask(b"a " + LOGIN))
             self.assertTrue(answer.startswith(b"a NO [UNAVAILABLE]"), (greeting[:20], answer))
             self.assertEqual(heard, [])
 
@@ -316,7 +317,7 @@ class ImapProxyTests(ProxyTests):
         _, port = await self.proxy("imap_proxy", backend.ports["imap"], transport="stock")
 
         def talk() -> bytes:
-            client = Client(port)
+            client = RawClient(port)
             client.say(b"a %b\r\nb NOOP\r\nc LOGOUT\r\n" % LOGIN)
             client.socket.shutdown(1)
             return client.rest()

@@ -3,8 +3,9 @@
 from base64 import b64encode
 
 from tests.integration.proxy.conversations import POP3
-from tests.integration.proxy.proxying import Client, ProxyTests, ScriptedServer, hang_up
+from tests.integration.proxy.proxying import ProxyTests, ScriptedServer, hang_up
 from tests.integration.serving import ANNA, PASSWORD, RunningServer, in_thread, message
+from tests.support.blocking_clients import RawClient
 from tests.support.long import long_test
 
 SIEVE = '[servers.managesieve]\naddr = "127.0.0.1:0"'
@@ -21,7 +22,7 @@ class Pop3ProxyTests(ProxyTests):
         sora, port = await self.proxy("pop3_proxy", backend.ports["pop3"])
 
         def talk(said: bytes) -> list[bytes]:
-            client = Client(port)
+            client = RawClient(port)
             client.say(said + b"STAT\r\nUIDL 1\r\nNOOP\r\nQUIT\r\n")
             client.socket.shutdown(1)
             return client.rest().splitlines()
@@ -43,7 +44,7 @@ class Pop3ProxyTests(ProxyTests):
         _, port = await self.proxy("pop3_proxy", backend.ports["pop3"], settings="tls_use_starttls = true")
 
         def capabilities(port: int) -> set[bytes]:
-            client = Client(port)
+            client = RawClient(port)
             client.say(b"CAPA\r\n")
             return set(client.until(b"."))
 
@@ -56,7 +57,7 @@ class Pop3ProxyTests(ProxyTests):
         _, port = await self.proxy("pop3_proxy", backend.ports["pop3"], settings="tls_use_starttls = true")
 
         def talk() -> bytes:
-            client = Client(port)
+            client = RawClient(port)
             client.say(b"STLS\r\nAUTH PLAIN %b\r\n" % PLAIN)
             return client.rest()
 
@@ -74,7 +75,7 @@ class Pop3ProxyTests(ProxyTests):
             sora, port = await self.proxy("pop3_proxy", behind)
 
             def talk(port: int = port, said: bytes = said) -> bytes:
-                client = Client(port)
+                client = RawClient(port)
                 client.say(said)
                 if b"STAT" in said:
                     return client.rest()
@@ -90,7 +91,7 @@ class Pop3ProxyTests(ProxyTests):
             b"+OK ready\r\n", {b"STLS": b"-ERR what\r\n", b"CAPA": b"+OK\r\nUSER\r\n.\r\n"}
         )
         _, port = await self.proxy("pop3_proxy", behind, settings="remote_tls_use_starttls = true")
-        answer = await in_thread(lambda: Client(port).ask(b"AUTH PLAIN " + PLAIN))
+        answer = await in_thread(lambda: RawClient(port).ask(b"AUTH PLAIN " + PLAIN))
         self.assertTrue(answer.startswith(b"-ERR [SYS/TEMP]"), answer)
         self.assertEqual({line.split(b" ")[0] for line in heard}, {b"STLS"})
 
@@ -104,7 +105,7 @@ class ManageSieveProxyTests(ProxyTests):
         sora, port = await self.proxy("managesieve_proxy", backend.ports["managesieve"])
 
         def talk() -> list[bytes]:
-            client = Client(port)
+            client = RawClient(port)
             client.until(b"OK")
             script = b'PUTSCRIPT "one" {7+}\r\nkeep;\r\n\r\n'
             client.say(b'AUTHENTICATE "PLAIN" "%b"\r\n' % PLAIN + script + b"LISTSCRIPTS\r\nLOGOUT\r\n")
@@ -121,7 +122,7 @@ class ManageSieveProxyTests(ProxyTests):
         wrong = b64encode(f"\0{ANNA}\0wrong".encode())
 
         def talk(port: int) -> bytes:
-            client = Client(port)
+            client = RawClient(port)
             client.until(b"OK")
             return client.ask(b'AUTHENTICATE "PLAIN" "%b"' % wrong)
 
@@ -160,7 +161,7 @@ class LmtpProxyTests(ProxyTests):
         users = [f"user{number}@example.org" for number in range(20)]
 
         def deliver() -> list[bytes]:
-            client = Client(port)
+            client = RawClient(port)
             client.say(b"LHLO mx\r\n")
             client.until(b"250 ")
             client.say(b"MAIL FROM:<b@example.net>\r\n" + b"".join(b"RCPT TO:<%b>\r\n" % one.encode() for one in users))
@@ -198,7 +199,7 @@ class LmtpProxyTests(ProxyTests):
         _, port = await self.proxy("lmtp_proxy", backend.ports["lmtp"])
 
         def talk() -> list[bytes]:
-            client = Client(port)
+            client = RawClient(port)
             client.say(b"LHLO mx\r\n")
             client.until(b"250 ")
             said = b"MAIL FROM:<>\r\nRCPT TO:<nobody@example.org>\r\nRSET\r\nMAIL FROM:<>\r\nRCPT TO:<%b>\r\nDATA\r\n"
@@ -217,7 +218,7 @@ class LmtpProxyTests(ProxyTests):
         _, port = await self.proxy("lmtp_proxy", dying)
 
         def talk() -> list[bytes]:
-            client = Client(port)
+            client = RawClient(port)
             client.say(b"LHLO mx\r\nMAIL FROM:<>\r\nRCPT TO:<%b>\r\nDATA\r\n" % ANNA.encode())
             client.until(b"354")
             client.say(b"SUBJECT: x\r\n\r\nx\r\n.\r\nQUIT\r\n")
@@ -232,7 +233,7 @@ class LmtpProxyTests(ProxyTests):
         message = b"From: bob@example.net\r\n\r\n.\n\r.\r\nno end"
 
         def talk() -> list[bytes]:
-            client = Client(port)
+            client = RawClient(port)
             client.say(b"LHLO mx\r\n")
             offered = client.until(b"250 ")
             self.assertLessEqual({b"250-CHUNKING\r\n", b"250-BINARYMIME\r\n"}, set(offered))
@@ -253,7 +254,7 @@ class LmtpProxyTests(ProxyTests):
         ]
 
         def talk(port: int) -> list[bytes]:
-            client = Client(port)
+            client = RawClient(port)
             client.say(b"LHLO mx\r\n")
             client.until(b"250 ")
             client.say(b"\r\n".join([*said, b"DATA\r\n"]))
@@ -277,7 +278,7 @@ class LmtpProxyTests(ProxyTests):
         sora, port = await self.proxy("lmtp_proxy", backend.ports["lmtp"])
 
         def leave() -> None:
-            client = Client(port)
+            client = RawClient(port)
             client.say(b"LHLO mx\r\nMAIL FROM:<>\r\nRCPT TO:<%b>\r\nDATA\r\n" % ANNA.encode())
             client.until(b"354")
             client.say(b"Subject: half\r\n\r\nof it\r\n")

@@ -5,8 +5,9 @@ from functools import partial
 from sora.app.single_process import SingleProcessServer
 from sora.servers.proxy.pool import BackendPool
 from tests.integration.proxy.conversations import GREETING, POP3, WELCOME, signed_in
-from tests.integration.proxy.proxying import Client, ProxyTests, ScriptedServer
+from tests.integration.proxy.proxying import ProxyTests, ScriptedServer
 from tests.integration.serving import ANNA, PASSWORD, in_thread, message
+from tests.support.blocking_clients import RawClient
 
 
 def answer_logout(server: ScriptedServer, tag: bytes) -> None:
@@ -51,7 +52,7 @@ class ReuseTests(ProxyTests):
         backend = await self.backend()
         _, port = await self.proxy("imap_proxy", backend.ports["imap"])
 
-        def visit(source: str) -> Client:
+        def visit(source: str) -> RawClient:
             return signed_in(port, source=source)
 
         served = set()
@@ -115,7 +116,7 @@ class ReuseTests(ProxyTests):
         for _ in range(3):
             self.assertIn(b"z OK LOGOUT completed", await in_thread(run_session, port))
             await self.wait_until_disconnected(sora)
-        wrong = await in_thread(lambda: Client(port).ask(b"a LOGIN anna@example.org wrong"))
+        wrong = await in_thread(lambda: RawClient(port).ask(b"a LOGIN anna@example.org wrong"))
         self.assertTrue(wrong.startswith(b"a NO [AUTHENTICATIONFAILED]"), wrong)
         await self.wait_until_disconnected(sora)
 
@@ -126,7 +127,7 @@ class ReuseTests(ProxyTests):
         sora, port = await self.proxy("pop3_proxy", backend.ports["pop3"])
 
         def visit(source: str) -> list[bytes]:
-            client = Client(port, source=source)
+            client = RawClient(port, source=source)
             said = (f"USER {ANNA}".encode(), f"PASS {PASSWORD}".encode(), b"DELE 1", b"QUIT")
             return [*map(client.ask, said), client.rest()]
 

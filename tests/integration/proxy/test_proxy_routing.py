@@ -15,8 +15,9 @@ from sora.app import control_requests
 from sora.app.single_process import SingleProcessServer
 from sora.storage.interfaces.masters import NewMaster
 from tests.integration.proxy.conversations import try_sign_in
-from tests.integration.proxy.proxying import Client, ProxyTests
+from tests.integration.proxy.proxying import ProxyTests
 from tests.integration.serving import ANNA, HOST, PASSWORD, PASSWORD_HASH, in_thread
+from tests.support.blocking_clients import RawClient
 from tests.support.long import long_test
 
 SCRAM = '[auth]\nscram = "offer"'
@@ -262,7 +263,7 @@ class ScramTests(ProxyTests):
         def mac(key: bytes, text: bytes) -> bytes:
             return hmac.digest(key, text, "sha256")
 
-        client = Client(port)
+        client = RawClient(port)
         first = f"n={ANNA},r=abcdefgh".encode()
         challenge = b64decode(client.ask(b"a AUTHENTICATE SCRAM-SHA-256 " + b64encode(b"n,," + first))[2:])
         nonce, salt, rounds = (part[2:] for part in challenge.split(b","))

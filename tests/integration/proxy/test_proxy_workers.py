@@ -1,12 +1,10 @@
 """A proxy node with real worker processes needs no database and follows configuration changes."""
 
 import signal
-import time
-from collections.abc import Callable
 
 from sora.app.control.client import find_server_problem, send_control_request
 from sora.core.process_requests import BACKENDS_LIST
-from tests.integration.processes.process_case import LIMIT, ProcessTests
+from tests.integration.processes.process_case import ProcessTests
 from tests.integration.processes.worker_processes import HOST, children
 
 
@@ -23,13 +21,6 @@ class ProxyWorkerTests(ProcessTests):
     def list_backends(self) -> list[list[str]]:
         """Return the servers that each worker knows."""
         return [[one["backend"] for one in answer] for answer in send_control_request(self.state, BACKENDS_LIST, {})]
-
-    def until(self, question: Callable[[], bool]) -> None:
-        """Wait until something is true."""
-        deadline = time.monotonic() + LIMIT
-        while not question():
-            self.assertLess(time.monotonic(), deadline, self.log.read_text())
-            time.sleep(0.05)
 
     def test_sighup_reloads_the_backend_list_in_every_proxy_worker(self) -> None:
         self.configure_backend(1)

@@ -23,6 +23,7 @@ from tests.integration.s3.quirky_s3 import FakeResolver, Quirk, QuirkyServer
 from tests.integration.s3.s3_case import S3Case
 from tests.support.long import long_test
 from tests.support.old_labels import LABEL, NAME
+from tests.support.waiting import poll_until
 
 DATA = b"From: a\r\n\r\nmail\r\n" * 10
 
@@ -417,8 +418,7 @@ class ConnectionTests(StoreCase):
     """No connection outlives its use."""
 
     async def wait_for_disconnect(self) -> None:
-        while self.server.connected:
-            await aio.sleep(reactor, 0.01)
+        await poll_until(lambda: not self.server.connected, "the end of the connection")
 
     async def test_closing_the_s3_client_closes_its_idle_connections(self) -> None:
         store = self.store()

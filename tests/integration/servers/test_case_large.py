@@ -51,7 +51,7 @@ COMMANDS = (
 )
 
 
-class Client:
+class BulkImapClient:
     """A minimal IMAP client that returns raw responses."""
 
     def __init__(self, answers: RunningServer, address: str) -> None:
@@ -103,7 +103,7 @@ class LargeMailboxTests(ServiceTests):
         """Run the commands in a new account, check their results, and return the longest turn of each."""
         account = await self.store.accounts.create(address, PASSWORD_HASH, DEFAULT_MAILBOXES)
         self.load_rows(FILL, {"count": MESSAGES, "account": account})
-        client = await deferToThread(Client, answers, address)
+        client = await deferToThread(BulkImapClient, answers, address)
         self.addCleanup(client.socket.close)
         turns = TurnMeter()
         turns.start()

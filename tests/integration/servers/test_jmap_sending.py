@@ -26,10 +26,8 @@ class JmapSendingTests(ServiceTests):
 
     @long_test
     async def test_delayed_jmap_submission_is_sent_exactly_once_after_a_server_restart(self) -> None:
-        sink = SmtpSink(lambda: None)
-        self.addCleanup(sink.server_close)
-        self.addCleanup(sink.shutdown)
-        tables = TABLES.format(port=sink.server_address[1])
+        sink = self.enterContext(SmtpSink())
+        tables = TABLES.format(port=sink.port)
         sora, answers = await self.serve(tables)
         port = answers.ports["http_user_api"]
         headers = {
@@ -61,11 +59,11 @@ class JmapSendingTests(ServiceTests):
         made = await in_thread(call, "EmailSubmission/set", {"create": {"k": submission}})
         self.assertIsNone(made["notCreated"])
         await sora.stopService()
-        self.assertEqual(sink.taken, {})
+        self.assertEqual(sink.subjects, {})
         self.sql("UPDATE outbox SET next_at = next_at - interval '1 hour'")
         await self.serve(tables)
-        await self.until(lambda: bool(sink.taken))
+        await self.until(lambda: bool(sink.subjects))
         found = await self.store.submissions.list_submissions(self.account)
         while found[0].status.value == "pending":
             found = await self.store.submissions.list_submissions(self.account)
-        self.assertEqual((dict(sink.taken), len(found)), ({"later": 1}, 1))
+        self.assertEqual((dict(sink.subjects), len(found)), ({"later": 1}, 1))

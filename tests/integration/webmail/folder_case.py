@@ -2,7 +2,6 @@
 
 import imaplib
 import json
-import time
 from collections.abc import Callable
 
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
@@ -11,6 +10,7 @@ from tests.integration.serving import ANNA, HOST, PASSWORD, PASSWORD_HASH, TIMEO
 from tests.integration.webmail.page_actions import TYPE
 from tests.integration.webmail.webmail_user import TABLE, WebmailTests, WebmailUser
 from tests.support.smtp_sink import SmtpSink
+from tests.support.waiting import wait_until
 
 TEAM = "team@example.org"
 SHARING = """
@@ -43,9 +43,7 @@ class FolderTests(WebmailTests):
 
     def wait_until(self, question: Callable[[], bool], what: str) -> None:
         """Wait for the server, because the page shows a change before the server has it."""
-        deadline = time.monotonic() + TIMEOUT
-        while not question():
-            self.assertLess(time.monotonic(), deadline, what)
+        wait_until(question, "the server", timeout=TIMEOUT, details=lambda: what)
 
     def wait_for_count(self, mailbox: str, count: int, key: str = "ALL", *, address: str = ANNA) -> None:
         """Wait until an IMAP search finds a number of messages."""
@@ -88,10 +86,8 @@ class FolderTests(WebmailTests):
 
     async def create_team(self) -> None:
         """Create an account in whose name the user may send, and a relay."""
-        self.sink = sink = SmtpSink(lambda: None)
-        self.addCleanup(sink.server_close)
-        self.addCleanup(sink.shutdown)
-        self.tables = TABLE + SHARING.format(port=sink.server_address[1])
+        self.sink = sink = self.enterContext(SmtpSink())
+        self.tables = TABLE + SHARING.format(port=sink.port)
         team = await self.store.accounts.create(TEAM, PASSWORD_HASH, DEFAULT_MAILBOXES)
         members = (ForwardTarget(ANNA, (await self.store.accounts.read_account(ANNA)).permanent_id),)
         await self.store.accounts.set_forward(team, ForwardRow(targets=members, keep_copy=True, members_may_send=True))

@@ -93,10 +93,8 @@ class CorrespondenceTests(WebmailTests):
 
     async def _set_up(self) -> None:
         await super()._set_up()
-        sink = SmtpSink(lambda: None)
-        self.addCleanup(sink.server_close)
-        self.addCleanup(sink.shutdown)
-        self.tables = TABLE + RELAY.format(port=sink.server_address[1])
+        sink = self.enterContext(SmtpSink())
+        self.tables = TABLE + RELAY.format(port=sink.port)
 
     def read_last_sent(self) -> Any:
         """Return the newest message in Sent."""

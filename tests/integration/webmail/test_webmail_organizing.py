@@ -154,7 +154,7 @@ class OrganizingTests(FolderTests):
             user.click(answer)
             user.wait("!document.querySelector('.receipt')")
         self.wait_for_count("INBOX", 2, "KEYWORD $mdnsent")
-        self.wait_until(lambda: self.sink.taken == {"Read: Contract": 1}, "the receipt has not arrived")
+        self.wait_until(lambda: self.sink.subjects == {"Read: Contract": 1}, "the receipt has not arrived")
         emails = [
             {"attachments": [{"type": "message/disposition-notification"}]},
             {"header:Disposition-Notification-Options:asText": "signed-receipt-protocol=required,pkcs7-signature"},

@@ -49,10 +49,8 @@ class SettingsTests(WebmailTests):
 
     @long_test
     async def test_webmail_user_can_set_up_a_working_filter_rule_and_vacation_reply(self) -> None:
-        sink = SmtpSink(lambda: None)
-        self.addCleanup(sink.server_close)
-        self.addCleanup(sink.shutdown)
-        self.tables = TABLE + RELAY.format(port=sink.server_address[1])
+        sink = self.enterContext(SmtpSink())
+        self.tables = TABLE + RELAY.format(port=sink.port)
 
         def visit(user: WebmailUser) -> None:
             with self.answers.connect() as client:
@@ -79,8 +77,8 @@ class SettingsTests(WebmailTests):
                 self.assertIn(b"\\Flagged", client.fetch("1", "(FLAGS)")[1][0])  # type: ignore[operator, arg-type]
 
         await self.visit(visit)
-        await self.until(lambda: bool(sink.taken))
-        self.assertEqual(list(sink.taken), ["Auto: Meeting"])
+        await self.until(lambda: bool(sink.subjects))
+        self.assertEqual(list(sink.subjects), ["Auto: Meeting"])
 
     @long_test
     async def test_webmail_converts_filter_rules_to_a_sieve_script_and_back_without_loss(self) -> None:

@@ -95,10 +95,8 @@ class WritingTests(WebmailTests):
 
     async def _set_up(self) -> None:
         await super()._set_up()
-        self.sink = SmtpSink(lambda: None)
-        self.addCleanup(self.sink.server_close)
-        self.addCleanup(self.sink.shutdown)
-        self.tables = TABLE + RELAY.format(port=self.sink.server_address[1])
+        self.sink = self.enterContext(SmtpSink())
+        self.tables = TABLE + RELAY.format(port=self.sink.port)
 
     def send(self, user: WebmailUser) -> Any:
         """Send what is being written, and return it as it is stored."""
@@ -444,7 +442,7 @@ class WritingTests(WebmailTests):
             user.wait_for_text("table.csv")
             user.wait("document.querySelector('.composer .text').innerText.includes('Yes, gladly.')")
             self.assertEqual((self.read_all("Sent"), len(self.read_all("Drafts"))), ([], 1))
-            self.assertEqual(self.sink.taken, {})
+            self.assertEqual(self.sink.subjects, {})
             user.click("Send")
             user.wait_for_text("Message sent.")
             user.wait("!document.querySelector('.composer')")
@@ -505,7 +503,7 @@ class WritingTests(WebmailTests):
             self.assertIn(b"Content-Type: text/plain", sent)
             self.assertIn(b"Line one\r\nLine two", sent)
             self.assertGreater(parsedate_to_datetime(message_from_bytes(sent)["Date"]), datetime.now(UTC))
-            self.assertEqual(self.sink.taken, {})
+            self.assertEqual(self.sink.subjects, {})
 
         await self.visit(visit)
 

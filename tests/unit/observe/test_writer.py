@@ -3,7 +3,7 @@
 import os
 import socket
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 from twisted.trial import unittest
@@ -13,6 +13,7 @@ from sora.observe import metrics, writer
 from sora.observe.meters import read_value
 from sora.observe.outlets import DatagramOutlet, FileOutlet, FramedTcpOutlet, StreamOutlet
 from sora.observe.writer import LogWriter
+from tests.support.waiting import wait_until
 
 LIMIT = 60.0
 """Seconds that anything here may take."""
@@ -107,18 +108,9 @@ class WriterTests(unittest.SynchronousTestCase):
         for record in (b"b", b"c", b"d", b"e"):
             made.write(record)
         gate.open.set()
-        self.wait_for(lambda: len(gate.taken) == 5)
+        wait_until(lambda: len(gate.taken) == 5)
         made.finish(LIMIT)
         self.assertEqual(gate.taken, [b"a", b"b", b"c", b"d", b"e"])
-
-    def wait_for(self, done: Callable[[], bool]) -> None:
-        """Let the other thread work until it is done."""
-        turn = threading.Event()
-        for _ in range(1_000):
-            if done():
-                return
-            turn.wait(0.01)
-        self.fail("it takes too long")
 
     def test_rotated_log_file_is_reopened_without_waiting_for_a_write(self) -> None:
         gate, made = self.writer()
