@@ -12,7 +12,7 @@ import attrs
 from sora.aio import returns_deferred
 from sora.core.ids import AccountId, BodyId
 from sora.observe.storage_metrics import queue_operation
-from sora.storage.interfaces.forwards import ForwardTarget, MemberCopy
+from sora.storage.interfaces.forwards import ForwardTarget
 from sora.storage.interfaces.model import InsertedMessage, NewBody, NewMessage
 from sora.storage.interfaces.outbox import (
     HOLD_REASON,
@@ -28,10 +28,11 @@ from sora.storage.interfaces.outbox import (
 )
 from sora.storage.postgres.connection.binary import make_octet_array, make_text_array
 from sora.storage.postgres.connection.database_client import DatabaseClient, DatabaseTransaction
-from sora.storage.postgres.connection.statement import SqlStatement, format_integers
+from sora.storage.postgres.connection.statement import NamedRowStatement, SqlStatement, format_integers
 from sora.storage.postgres.mail.body_parameters import BODY_PARAMETERS, make_body_parameters
 from sora.storage.postgres.mail.message_insertion import MessageInserter
-from sora.storage.postgres.rows import clean_text, make_body_ref, make_value
+from sora.storage.postgres.mail.outbox_rows import OutgoingColumns, make_outgoing
+from sora.storage.postgres.rows import clean_text
 from sora.storage.postgres.sql_store import TextPolicy
 
 _BODIES: Final = SqlStatement(f"SELECT ids FROM add_bodies({BODY_PARAMETERS})")
@@ -57,16 +58,17 @@ _DOUBTED: Final = f"(SELECT unnest(doubted_mail) FROM journal_watch WHERE now() 
 _DOUBT: Final = "it waits less than ten minutes for backup.place to answer: `sora-admin relay retry` sends it now"
 _COLUMNS: Final = f"""
        o.id, o.account_id, o.reason, o.sender, o.recipient, o.head, o.wishes,
-       CASE WHEN o.failed_at IS NOT NULL THEN 'failed' WHEN o.leased_until > now() THEN 'processing' ELSE 'pending' END,
-       o.attempts, o.created_at, o.next_at, o.expires_at,
-       CASE WHEN o.id IN {_DOUBTED} THEN '{_DOUBT}' ELSE o.error END, o.tried_at, o.skip, o.member_copy,
-       b.id, b.hash, b.size, b.object_key, b.stored
+       CASE WHEN o.failed_at IS NOT NULL THEN 'failed' WHEN o.leased_until > now() THEN 'processing' ELSE 'pending' END
+       AS state, o.attempts, o.created_at, o.next_at, o.expires_at,
+       CASE WHEN o.id IN {_DOUBTED} THEN '{_DOUBT}' ELSE o.error END AS error, o.tried_at, o.skip, o.member_copy,
+       b.id AS body_id, b.hash, b.size, b.object_key, b.stored
 """
 # The same value as `storage.interfaces.outbox.get_destination`.
 _DESTINATION: Final = """lower(split_part({recipient}, '@', -1) COLLATE "C")"""
 _IS_FREE: Final = "coalesce(account_id, 0) NOT IN (SELECT k.account_id FROM held_accounts AS k)"
 """Whether no move keeps jobs away from a row's account."""
-_LISTING: Final = SqlStatement(f"""
+_LISTING: Final = NamedRowStatement(
+    f"""
 SELECT {_COLUMNS} FROM outbox AS o LEFT JOIN bodies AS b ON b.id = o.body_id
  WHERE o.id > %(after)s AND CASE %(state)s::text
                                  WHEN 'failed' THEN o.failed_at IS NOT NULL
@@ -74,19 +76,26 @@ SELECT {_COLUMNS} FROM outbox AS o LEFT JOIN bodies AS b ON b.id = o.body_id
                                  WHEN 'pending' THEN o.failed_at IS NULL AND coalesce(o.leased_until <= now(), true)
                                  ELSE true END
  ORDER BY o.id LIMIT %(limit)s
-""")
-_SEARCH: Final = SqlStatement(f"""
+""",
+    row=OutgoingColumns,
+)
+_SEARCH: Final = NamedRowStatement(
+    f"""
 SELECT {_COLUMNS} FROM outbox AS o LEFT JOIN bodies AS b ON b.id = o.body_id
  WHERE coalesce(lower(o.sender COLLATE "C") = lower(%(sender)s::text COLLATE "C"), true)
    AND (coalesce(lower(o.recipient COLLATE "C") = lower(%(recipient)s::text COLLATE "C"), true)
         OR (o.reason = 'redirect' AND o.account_id = %(forwarder)s::bigint))
    AND (%(domain)s::text IS NULL OR domain_of(o.account_id) = %(domain)s::text)
  ORDER BY o.id DESC LIMIT %(limit)s
-""")
-_ROW: Final = SqlStatement(
-    f"SELECT {_COLUMNS} FROM outbox AS o LEFT JOIN bodies AS b ON b.id = o.body_id WHERE o.id = %(id)s"
+""",
+    row=OutgoingColumns,
 )
-_CLAIM: Final = SqlStatement(f"""
+_ROW: Final = NamedRowStatement(
+    f"SELECT {_COLUMNS} FROM outbox AS o LEFT JOIN bodies AS b ON b.id = o.body_id WHERE o.id = %(id)s",
+    row=OutgoingColumns,
+)
+_CLAIM: Final = NamedRowStatement(
+    f"""
 WITH due AS (
     SELECT id FROM outbox
      WHERE failed_at IS NULL AND next_at <= now() AND (leased_until IS NULL OR leased_until <= now())
@@ -102,7 +111,9 @@ WITH due AS (
     RETURNING x.*
 )
 SELECT {_COLUMNS} FROM o LEFT JOIN bodies AS b ON b.id = o.body_id ORDER BY o.next_at, o.id
-""")
+""",
+    row=OutgoingColumns,
+)
 _EXTEND: Final = SqlStatement("""
 UPDATE outbox SET leased_until = now() + make_interval(secs => %(lease)s)
  WHERE id = ANY (%(ids)s::bigint[]) AND leased_until IS NOT NULL AND failed_at IS NULL
@@ -295,7 +306,7 @@ class PostgresOutbox:
         self, limit: int, lease: float, *, busy: Collection[str] = (), training_only: bool = False
     ) -> list[OutgoingMessage]:
         parameters = {"limit": limit, "lease": lease, "busy": make_text_array(busy), "lessons_only": training_only}
-        return [_make_outgoing(row) for row in await self._database.change(_CLAIM, parameters, mailboxes=())]
+        return [make_outgoing(row) for row in await self._database.change(_CLAIM, parameters, mailboxes=())]
 
     @returns_deferred
     async def find_next_due(self) -> float | None:
@@ -358,17 +369,17 @@ class PostgresOutbox:
         self, *, state: OutboxState | None = None, after: int = 0, limit: int = 100
     ) -> list[OutgoingMessage]:
         parameters = {"after": after, "limit": limit, "state": None if state is None else state.value}
-        return [_make_outgoing(row) for row in await self._database.fetch(_LISTING, parameters)]
+        return [make_outgoing(row) for row in await self._database.fetch(_LISTING, parameters)]
 
     @returns_deferred
     async def search_messages(self, sought: OutgoingQuery, *, limit: int) -> list[OutgoingMessage]:
         rows = await self._database.fetch(_SEARCH, {**attrs.asdict(sought), "limit": limit})
-        return [_make_outgoing(row) for row in rows]
+        return [make_outgoing(row) for row in rows]
 
     @returns_deferred
     async def find_message(self, id: int) -> OutgoingMessage | None:
         rows = await self._database.fetch(_ROW, {"id": id})
-        return _make_outgoing(rows[0]) if rows else None
+        return make_outgoing(rows[0]) if rows else None
 
     @returns_deferred
     async def retry(self, ids: Sequence[int] | None) -> int:
@@ -447,10 +458,3 @@ def _make_remembered_parameters(remember: Sequence[RememberedKey]) -> dict[str, 
         "seconds": [key.seconds for key in remember],
         "agains": [key.renews for key in remember],
     }
-
-
-def _make_outgoing(row: "tuple[Any, ...]") -> OutgoingMessage:
-    *message, dsn_options = row[:7]
-    body = None if row[16] is None else make_body_ref(row[16:])
-    copy = None if row[15] is None else MemberCopy.decode(row[15])
-    return make_value(OutgoingMessage, (*message, body, DsnOptions(**(dsn_options or {})), *row[7:15], copy))
