@@ -63,7 +63,7 @@ def _propose_texts(text: str, keys: Sequence[str], value: SettingValue) -> Itera
         if key not in table:
             table[key] = tomlkit.inline_table()
         table = table[key]
-    if isinstance(value, list) and isinstance(table.get(name), Array):
+    if isinstance(value, list) and isinstance(table.get(name), Array) and "\n" in table[name].as_string():
         _edit_array(table[name], value)
     else:
         # tomlkit counts the comments above the next heading to this table, and would add the setting below them.

@@ -14,11 +14,14 @@ class ChangedConfigurationTests(PackageHostCase):
     def make_former_text(self) -> str:
         return configuration.make_text(attrs.evolve(self.site, hostname="former.example.org"), SOCKETS)
 
+    def test_quickstart_renames_the_host_in_a_list_of_several_lines(self) -> None:
+        self.config.write_text(self.make_former_text().replace('services = ["', 'services = [ # mine\n"'))
+        self.assertIn('services = [ # mine\n"submissions://mail.example.org', self.make_plan().files[0].text)
+
     def test_quickstart_stops_instead_of_replacing_a_changed_configuration(self) -> None:
         own, former = configuration.make_text(self.site, SOCKETS), self.make_former_text()
         for text, reason in (
             (former.replace("/policy", "/other"), "add that yourself"),
-            (former.replace('services = ["', 'services = [\n"'), "autoconfig.services must name mail.example.org"),
             (f'embedded.state = "{self.site.state}"\ndatabase.hosts = ["db"]\n', "add that yourself"),
             (f"{own}[quota]\nstorrage = 1\n", "unknown key"),
             (f"{own}[quota\n", str(self.config)),

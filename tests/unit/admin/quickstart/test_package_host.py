@@ -5,6 +5,7 @@ import os
 import pwd
 import runpy
 import sys
+import tomllib
 from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
@@ -104,7 +105,7 @@ class SystemPostgresqlTests(PackageHostCase):
         self.store_data(18)
         self.config.write_text(configuration.make_text(self.site, SOCKETS).replace("30d", "90d"))
         text = self.make_plan(leaves_wheel=True).files[0].text
-        self.assertIn("[embedded]\nprefer_system = true\n", text)
+        self.assertIs(tomllib.loads(text)["embedded"]["prefer_system"], True)
         self.assertIn("90d", text)
 
     def test_quickstart_refuses_the_system_postgresql_option_with_an_external_database(self) -> None:

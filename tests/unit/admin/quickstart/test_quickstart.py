@@ -417,7 +417,7 @@ class CommandTests(QuickstartHostCase):
         self.assertIn(f"{self.config} stays as it is", self.run_ok("quickstart", "example.org", *options))
         self.config.write_text(text.replace('["example.org"]', '[\n"example.org"\n]'))
         shown = self.run_ok("quickstart", "example.net", *options)
-        self.assertIn("example.net in tls.letsencrypt.autoconfig_domains", shown)
+        self.assertRegex(shown, r'\+ *"example.net",?\n')
 
     def test_quickstart_keeps_using_an_existing_trusted_certificate(self) -> None:
         self.patch(plan, "_has_trusted_certificate", lambda _: True)
