@@ -51,7 +51,7 @@ class SieveSection:
     max_script_size: int = setting(SIZE, limits.SIEVE_SCRIPT_MAX, "Maximum size of a script.")
     max_scripts: int = setting(integer(1, 100_000), 100, "Scripts of an account.")
     max_execution_time: float = setting(
-        in_range(DURATION, 0.1, 60), limits.SIEVE_TIME_MAX, "A script that runs for longer fails."
+        in_range(DURATION, 0.1, 60), limits.SIEVE_TIME_MAX, "A script that needs more CPU time fails."
     )
     max_compared_characters: int = setting(
         integer(1_000_000, 1_000_000_000_000),

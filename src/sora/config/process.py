@@ -88,7 +88,7 @@ class ParsingSection:
     processes: int = setting(
         integer(1, 64),
         2,
-        "Parsing processes for each worker. They start when needed and end after a minute without work.",
+        "Parsing processes for each worker. They start when needed. All except one end after an idle minute.",
     )
     max_time: float = setting(
         in_range(DURATION, 1, 600),

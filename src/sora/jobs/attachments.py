@@ -144,7 +144,7 @@ class AttachmentExtractor(BackgroundWorker):
         if isinstance(raw, Exception):
             raise raw
         try:
-            extracted = await self._attachments.read_texts(raw, lease.confirm)
+            extracted = await self._attachments.read_texts(raw, lease.confirm_if_old)
         except ExtractionUnavailable as error:
             # It is no fault of this body, so the whole round fails.
             self._unavailable = error

@@ -10,7 +10,7 @@ from sora.core.errors import (
 )
 from sora.core.ids import MailboxId
 from sora.core.value import value
-from sora.mail.storing.append import DescribedBody
+from sora.mail.storing.described_body import DescribedBody
 from sora.storage.interfaces.accounts import RecipientRow
 from sora.storage.interfaces.model import InsertedMessage, MailboxByName
 from sora.storage.interfaces.outbox import NewOutgoing, RememberedKey

@@ -1,13 +1,16 @@
 """Finds the files in a message whose text its description lacks. Their content counts more than their declared type."""
 
 import re
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Final
 
 import attrs
 
+from sora.core.card_text import show_cards
+from sora.core.text import UNSEEN_LINE, fold_text
 from sora.mime import decode
-from sora.mime.parse import parse_message
+from sora.mime.parse import MimePart, parse_message
 from sora.mime.rtf import read_rtf
 from sora.mime.shown_message import find_file_name, get_media_type
 from sora.mime.text import extract_texts, find_part_charset, html_to_text, is_text
@@ -20,6 +23,9 @@ _HEADER: Final = re.compile(rb"(?:From .*\n)?(?:[!-9;-~]+:.*\n(?>[ \t].*\n)*+){2
 _MAIL_FIELD: Final = re.compile(rb"^(?:from|received|mime-version):", re.I | re.M)
 _HTML: Final = re.compile(r"\ufeff?\s*+(?:<\?xml[^>]*+>\s*+)?<(?:!doctype html|html)\b", re.I)
 _SNIFFED: Final = 4_096
+_SNIFFED_ENCODED: Final = 6_144
+"""Octets of base64 that have `_SNIFFED` octets of content."""
+_RTF: Final = b"{\\rtf"
 _GUESSED: Final = 32_768
 """Octets of a text by which its code page is guessed."""
 _CODE_PAGES: Final = ("cp1251", "cp932", "gb18030", "cp950", "cp949", "cp1253", "cp1255", "cp1256", "cp874")
@@ -45,21 +51,45 @@ def may_have_files(structure: bytes) -> bool:
     return _FILE_IN_STRUCTURE.search(structure) is not None
 
 
-def list_files(raw: bytes) -> list[AttachedFile]:
-    """Return the parts of a message that are files, except pictures."""
-    files = []
+def _iterate_file_parts(raw: bytes) -> Iterator[tuple[int, MimePart, bytes]]:
+    """Yield the parts of a message that are files, except pictures, each with its index and its decoded beginning."""
     for index, part in enumerate(parse_message(raw).parts):
-        name, media_type = find_file_name(part), get_media_type(part)
+        media_type = get_media_type(part)
         if part.is_multipart or part.is_message or _WITHOUT_WORDS.match(media_type):
             continue
-        if name or part.disposition or not media_type.startswith("text/"):
-            beginning = raw[part.body_start : min(part.body_start + _SNIFFED, part.end)]
-            if _PICTURE.match(decode.decode_transfer_encoding(beginning, part.encoding)):
-                continue
-            data = decode.decode_transfer_encoding(raw[part.body_start : part.end], part.encoding)
-            if data:
-                files.append(AttachedFile(index, media_type, find_part_charset(part, data), is_text(part), data))
-    return files
+        if part.disposition or not media_type.startswith("text/") or find_file_name(part):
+            encoded = raw[part.body_start : min(part.body_start + _SNIFFED_ENCODED, part.end)]
+            if not _PICTURE.match(beginning := decode.decode_transfer_encoding(encoded, part.encoding)):
+                yield index, part, beginning
+
+
+def may_have_text_in_files(raw: bytes, is_document: Callable[[bytes], bool]) -> bool:
+    """Return False if the beginnings of a message's files show that they are all pictures or other binary data."""
+    for _, part, beginning in _iterate_file_parts(raw):
+        is_too_short = len(beginning) < _SNIFFED and part.end - part.body_start > _SNIFFED_ENCODED
+        if is_too_short or is_document(beginning) or is_wrapped_message(beginning) or beginning.startswith(_RTF):
+            return True
+        if _is_message(beginning, get_media_type(part)):
+            return True
+        if not _is_binary(decode.decode_text(beginning, find_part_charset(part, beginning))[:_SNIFFED]):
+            return True
+    return False
+
+
+def list_files(raw: bytes) -> list[AttachedFile]:
+    """Return the parts of a message that are files, except pictures."""
+    return [
+        AttachedFile(index, get_media_type(part), find_part_charset(part, data), is_text(part), data)
+        for index, part, _ in _iterate_file_parts(raw)
+        if (data := decode.decode_transfer_encoding(raw[part.body_start : part.end], part.encoding))
+    ]
+
+
+def _is_message(data: bytes, media_type: str) -> bool:
+    start = data[:_SNIFFED]
+    return media_type in ("message/rfc822", "message/global") or bool(
+        _HEADER.match(start) and _MAIL_FIELD.search(start)
+    )
 
 
 def _is_binary(text: str) -> bool:
@@ -88,12 +118,11 @@ def read_file(
     data: bytes, media_type: str, charset: bytes | None, is_described: bool, text_max: int
 ) -> tuple[str, list[AttachedFile]] | None:
     """Return the new text of an attached message or text, and the files in it; None for other formats."""
-    start = data[:_SNIFFED]
     if is_wrapped_message(data):
         message = unwrap_message(data)
-    elif media_type in ("message/rfc822", "message/global") or (_HEADER.match(start) and _MAIL_FIELD.search(start)):
+    elif _is_message(data, media_type):
         message = data
-    elif data.startswith(b"{\\rtf"):
+    elif data.startswith(_RTF):
         text, kind = read_rtf(data, with_side_texts=True)
         return html_to_text(text)[0] if kind == "text/html" else text, []
     elif is_described and (charset or not _guess_code_page(data)):
@@ -110,3 +139,10 @@ def read_file(
     shown = [value for name, value in parsed.headers[0] if name in (b"from", b"to", b"cc", b"subject")]
     texts = [*map(decode.decode_words, shown), extract_texts(message, parsed, text_max=text_max)[0]]
     return "\n".join([*texts, *map(find_file_name, parsed.parts)]), list_files(message)
+
+
+def fold_file_text(text: bytes, characters: int) -> str:
+    """Return a text as one folded line. If it has cards, IMAP finds their syntax in a second, unseen line."""
+    written = text.decode()
+    lines = [" ".join(one.split()) for one in dict.fromkeys((show_cards(written), written))]
+    return fold_text(UNSEEN_LINE.join(lines))[:characters]

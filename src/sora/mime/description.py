@@ -63,3 +63,5 @@ class BodyDescription:
     """The thread's id, derived from the first reference or the message id, so that all messages of a thread share
     it."""
     version: int = VERSION
+    has_only_textless_files: bool = attrs.field(default=False, eq=False)
+    """True if its files are known to have no text, like photographs, so that no job needs to read them."""

@@ -8,7 +8,8 @@ import attrs
 from sora.aio import Reactor
 from sora.core.errors import ObjectStoreUnavailable
 from sora.mail.account_report import AccountReport
-from sora.mail.storing.append import Appender, DescribedBody
+from sora.mail.storing.append import Appender
+from sora.mail.storing.described_body import DescribedBody
 from sora.storage.interfaces.account_parts import CELL_DATA, list_lost_parts
 from sora.storage.interfaces.objects import PackStore
 from sora.storage.postgres.store import PostgresStore

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
-from time import monotonic
+from time import thread_time
 from typing import Final
 
 import attrs
@@ -146,7 +146,7 @@ class ScriptRun:
     """The state while several scripts run one after the other."""
 
     def __init__(
-        self, message: ScriptMessage, context: ScriptRunContext, *, clock: Callable[[], float] = monotonic
+        self, message: ScriptMessage, context: ScriptRunContext, *, clock: Callable[[], float] = thread_time
     ) -> None:
         self.message = message
         self.original = message
@@ -388,7 +388,7 @@ def execute_scripts(
     context: ScriptRunContext,
     *,
     traced: bool = False,
-    clock: Callable[[], float] = monotonic,
+    clock: Callable[[], float] = thread_time,
 ) -> ScriptResult:
     """Run scripts one after the other, until one has decided where the message goes.
 

@@ -8,12 +8,14 @@ import socket
 from collections.abc import Callable
 from typing import Any
 
+import attrs
 from twisted.internet import reactor as _reactor
 from twisted.internet.defer import CancelledError
 from twisted.internet.task import Clock
 from twisted.internet.threads import deferToThread
 from twisted.trial import unittest
 
+from sora import aio
 from sora.app.processes import parsing_pool, parsing_process
 from sora.app.processes.parsing_pool import COPY_PIECE_MAX, IDLE_MAX, WAIT_MAX, ParsingPool
 from sora.config.process import ParsingSection
@@ -21,7 +23,7 @@ from sora.core.errors import Busy, TooCostly
 from sora.core.limits import PARSED_INLINE_MAX
 from sora.mail.filtering.compiled_scripts import compile_outline, compile_source, run_scripts, strip_steps
 from sora.mail.filtering.script_facts import SpamVerdictReader
-from sora.mail.storing.append import describe_body
+from sora.mail.storing.described_body import describe_body
 from sora.observe import metrics
 from sora.observe.meters import read_value
 from sora.sieve.actions import FactsUnanswered, MailboxExistsFact
@@ -278,15 +280,17 @@ class ParsingTests(unittest.TestCase):
         os.write(self.writing, b"x")
         self.assertEqual((await second, self.starter.started), (one, [one]))
 
-    async def test_idle_parsing_process_exits_after_a_minute(self) -> None:
+    async def test_last_idle_parsing_process_stays(self) -> None:
         pid = await self.pool.run(process_of, LARGE)
-        self.reactor.clock.advance(IDLE_MAX / 2)
+        self.reactor.clock.pump([IDLE_MAX] * 3)
         self.assertEqual(await self.pool.run(process_of, LARGE), pid)
-        self.reactor.clock.advance(IDLE_MAX / 2)
-        self.assertEqual(await self.pool.run(process_of, LARGE), pid)
-        self.reactor.clock.pump([IDLE_MAX / 2, IDLE_MAX / 2])
-        await self.wait_for_exit(pid)
-        self.assertNotEqual(await self.pool.run(process_of, LARGE), pid)
+
+    async def test_further_parsing_process_exits_after_an_idle_minute(self) -> None:
+        self.pool._settings = attrs.evolve(self.pool._settings, processes=2)
+        pids = set(await aio.gather([self.pool.run(process_of, LARGE) for _ in range(2)]))
+        self.reactor.clock.advance(IDLE_MAX)
+        (ended,) = pids - {await self.pool.run(process_of, LARGE)}
+        await self.wait_for_exit(ended)
 
     async def test_parsing_process_exits_when_its_job_is_cancelled(self) -> None:
         pid = await self.pool.run(process_of, LARGE)

@@ -7,7 +7,7 @@ from uuid import UUID
 
 from twisted.internet.defer import Deferred, succeed
 
-from sora.mail.storing.append import DescribedBody, describe_body
+from sora.mail.storing.described_body import DescribedBody, describe_body
 from sora.storage.interfaces.mail_store import BodyReader, MailStore
 from sora.storage.interfaces.model import Actor
 from tests.support.blocking_store import BlockingStore

@@ -26,7 +26,7 @@ from sora.core.ids import PermanentId
 from sora.embedded.lock import StateInUse
 from sora.host.setup.unit import ACCOUNT
 from sora.mail.account_report import AccountReport
-from sora.mail.storing.append import DescribedBody
+from sora.mail.storing.described_body import DescribedBody
 from sora.migration.bulk_run import THREAD_COUNT, make_bulk_appender
 from sora.migration.mail_files.reading import examine_all
 from sora.migration.reading_processes import ReadingProcesses

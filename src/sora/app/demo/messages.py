@@ -9,7 +9,8 @@ import attrs
 
 from sora.core.flags import SEEN
 from sora.core.ids import AccountId
-from sora.mail.storing.append import describe_body, make_object_key
+from sora.mail.storing.append import make_object_key
+from sora.mail.storing.described_body import describe_body
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.model import MailboxByName, NewBody, NewMessage
 

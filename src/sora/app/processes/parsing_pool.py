@@ -1,7 +1,8 @@
 """Runs work on large messages in separate processes, so that a worker's other clients need not wait.
 
 Threads would not help: they share the interpreter's lock with the reactor. A process (`parsing_process`) is started on
-demand and ends after a minute without work. A process that exceeds its limits or dies is replaced.
+demand. One stays, because a start costs as much as a hundred messages; the others end after a minute without work. A
+process that exceeds its limits or dies is replaced.
 """
 
 import contextlib
@@ -43,7 +44,7 @@ from sora.storage.postgres.connection.change_page import create_memory
 T = TypeVar("T")
 
 IDLE_MAX: Final = 60.0
-"""Seconds without work after which a process ends."""
+"""Seconds without work after which a further process ends."""
 WAIT_MAX: Final = 300.0
 """Seconds that work waits for a process. A mail server waits 600 for the reply to a message (RFC 5321 4.5.3.2.6)."""
 COPY_PIECE_MAX: Final = 262_144
@@ -331,7 +332,7 @@ class ParsingPool:
         return process
 
     def _keep_idle(self, process: _ParserProcess) -> None:
-        """Keep a process for the next message, up to `IDLE_MAX` seconds."""
+        """Keep a process for the next message."""
         process.idle_since = self._reactor.seconds()
         self._idle.append(process)
         if self._idle_timer is None:
@@ -340,12 +341,13 @@ class ParsingPool:
     def _end_idle_processes(self) -> None:
         self._idle_timer = None
         now = self._reactor.seconds()
-        for process in self._idle:
-            if now - process.idle_since >= IDLE_MAX:
-                process.kill()
         self._idle = [process for process in self._idle if not process.has_ended]
-        if self._idle:
-            seconds_left = min(process.idle_since for process in self._idle) + IDLE_MAX - now
+        # Work of the lowest priority is rare, and nobody waits for it.
+        kept_count = 0 if self._is_lowest_priority else 1
+        while len(self._idle) > kept_count and now - self._idle[0].idle_since >= IDLE_MAX:
+            self._idle.pop(0).kill()
+        if len(self._idle) > kept_count:
+            seconds_left = self._idle[0].idle_since + IDLE_MAX - now
             self._idle_timer = self._reactor.callLater(seconds_left, self._end_idle_processes)
 
     def stop(self) -> None:

@@ -23,7 +23,8 @@ from sora.mail.filing_decision import (
     decide_for_mailbox,
 )
 from sora.mail.filtering.script_facts import make_remembered_key
-from sora.mail.storing.append import Appender, DeliveryBodies, DescribedBody
+from sora.mail.storing.append import Appender, DeliveryBodies
+from sora.mail.storing.described_body import DescribedBody
 from sora.storage.interfaces.model import NewMessage, RetryCheck
 from sora.storage.interfaces.outbox import NewOutgoing, OutgoingReason, RememberedKey
 

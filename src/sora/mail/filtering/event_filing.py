@@ -20,7 +20,8 @@ from sora.mail.filtering.compiled_scripts import ScriptChain
 from sora.mail.filtering.filing import MessageFiler
 from sora.mail.filtering.script_facts import make_remembered_key
 from sora.mail.reading.message_reader import MessageReader, ReadMessage
-from sora.mail.storing.append import Appender, DeliveryBodies, DescribedBody
+from sora.mail.storing.append import Appender, DeliveryBodies
+from sora.mail.storing.described_body import DescribedBody
 from sora.sieve.actions import Action, DiscardAction, FileAction, FilingPlace
 from sora.sieve.message import ScriptMessage, read_field_name
 from sora.sieve.run import ScriptResult

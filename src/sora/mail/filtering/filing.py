@@ -20,7 +20,7 @@ from sora.mail.filtering.compiled_scripts import ScriptChain, ScriptPrograms, ru
 from sora.mail.filtering.script_facts import ScriptFacts, SpamVerdictReader
 from sora.mail.filtering.script_outcome import ScriptOutcomes
 from sora.mail.reading.part_reader import BackgroundRunner
-from sora.mail.storing.append import DescribedBody
+from sora.mail.storing.described_body import DescribedBody
 from sora.observe.server_metrics import FAILURE, SCRIPTS_RUN, SUCCESS
 from sora.sieve.actions import Answer, FactsUnanswered, Question
 from sora.sieve.parse import BudgetExceeded, ScriptFailed

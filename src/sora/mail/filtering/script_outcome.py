@@ -40,7 +40,8 @@ from sora.mail.filtering.shared_targets import find_shared_target
 from sora.mail.mailbox.mailbox_rules import find_or_create_mailbox, validate_mailbox_name
 from sora.mail.mailbox.sharing import MailboxSharing
 from sora.mail.outgoing_gate import is_from_account
-from sora.mail.storing.append import Appender, DescribedBody
+from sora.mail.storing.append import Appender
+from sora.mail.storing.described_body import DescribedBody
 from sora.mime.compose import write_address_field
 from sora.mime.originators import (
     OriginatorsInvalid,

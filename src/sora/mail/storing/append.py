@@ -20,6 +20,7 @@ from sora.core import limits
 from sora.core.errors import CommitUnknown, MessageTooLarge, SoraError, TooCostly
 from sora.core.ids import AccountId, MailboxId, ModSeq, Uid
 from sora.mail.reading.part_reader import BackgroundRunner, is_intricate
+from sora.mail.storing.described_body import DescribedBody, describe_body
 from sora.mime.describe import make_minimal_description, make_structures
 from sora.mime.description import BodyDescription
 from sora.observe.storage_metrics import TEXTS_CUT
@@ -48,15 +49,6 @@ class DedupScope(Enum):
 
 
 @attrs.define
-class DescribedBody:
-    """A body with its hash and description."""
-
-    raw: bytes
-    hash: bytes
-    described: BodyDescription
-
-
-@attrs.define
 class NewMail:
     """A message that a client wants to store."""
 
@@ -67,13 +59,6 @@ class NewMail:
     """None: the current time."""
     tells_client: bool = attrs.field(kw_only=True, default=False)
     """Whether the client is told of the message at once; see `NewMessage.tells_client`."""
-
-
-def describe_body(raw: bytes) -> DescribedBody:
-    """Hash and describe a message. Needs nothing but `raw`, so that another process can do it."""
-    from sora.mime.describe import make_description
-
-    return DescribedBody(raw, blake3(raw).digest(), make_description(raw))
 
 
 async def describe_minimally(raw: bytes, background: BackgroundRunner) -> BodyDescription:

@@ -16,7 +16,8 @@ from sora.core.value import value
 from sora.mail.mailbox.mailbox_rules import find_or_create_mailbox, validate_mailbox_name
 from sora.mail.reading.message_reader import split_rows
 from sora.mail.reading.read_ahead import read_overlapping
-from sora.mail.storing.append import Appender, DescribedBody
+from sora.mail.storing.append import Appender
+from sora.mail.storing.described_body import DescribedBody
 from sora.storage.interfaces.mail_store import BodyReader, MailboxStore, MessageStore
 from sora.storage.interfaces.model import (
     Actor,

@@ -9,14 +9,12 @@ import attrs
 from twisted.internet.defer import CancelledError
 
 from sora.config.storage import AttachmentsSection
-from sora.core.card_text import show_cards
 from sora.core.errors import Temporary, TooCostly
-from sora.core.text import UNSEEN_LINE, fold_text
 from sora.extraction.documents import is_document
 from sora.extraction.launcher import extract_document
 from sora.extraction.outcome import ExtractionOutcome
 from sora.mail.reading.part_reader import BackgroundRunner
-from sora.mime.attached_files import AttachedFile, list_files, read_file
+from sora.mime.attached_files import AttachedFile, fold_file_text, list_files, read_file
 from sora.storage.attachment_texts import encode_attachment_texts
 
 SLOW_FILES_MAX: Final = 3
@@ -41,13 +39,6 @@ def share_characters(texts: Mapping[int, str], characters: int) -> dict[int, str
         shared[index] = text[: characters // (len(texts) - place)]
         characters -= len(shared[index])
     return dict(sorted(shared.items()))
-
-
-def _fold_file_text(text: bytes, characters: int) -> str:
-    """Return a text as one folded line. If it has cards, IMAP finds their syntax in a second, unseen line."""
-    written = text.decode()
-    lines = [" ".join(one.split()) for one in dict.fromkeys((show_cards(written), written))]
-    return fold_text(UNSEEN_LINE.join(lines))[:characters]
 
 
 def read_children_time() -> float:
@@ -116,7 +107,7 @@ class AttachmentReader:
             if not text.strip():
                 return outcome, "", inner
             data = text.encode("utf-8", "replace")
-            return outcome, await self._run_parsing(_fold_file_text, data, self._settings.max_text + 1), inner
+            return outcome, await self._run_parsing(fold_file_text, data, self._settings.max_text + 1), inner
         except TooCostly:
             return ExtractionOutcome.TOO_SLOW, "", []
         except (CancelledError, Temporary):

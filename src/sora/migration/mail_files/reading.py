@@ -6,8 +6,8 @@ from typing import Final
 
 import attrs
 
-from sora.mail.storing.append import DescribedBody, describe_body
 from sora.mail.storing.batches import split_batches
+from sora.mail.storing.described_body import DescribedBody, describe_body
 from sora.migration.mail_files import header_notes, mbox
 from sora.migration.mail_files.header_notes import MessageWithNotes
 from sora.migration.mail_files.sources import ImportSources, MailFile, MailFileKind, SkippedFile

@@ -13,7 +13,7 @@ from typing import Final
 
 import attrs
 
-from sora.mail.storing.append import DescribedBody, describe_body
+from sora.mail.storing.described_body import DescribedBody, describe_body
 from sora.migration.maildir import courier, file_names, keyword_letters, uidlist
 from sora.migration.maildir.compressed import unpack_message
 from sora.migration.maildir.folders import MESSAGE_FOLDERS

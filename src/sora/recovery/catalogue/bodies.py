@@ -9,8 +9,8 @@ from sora.core.errors import ObjectStoreUnavailable, OverQuota, SoraError
 from sora.core.ids import AccountId, MailboxId
 from sora.mail.account_report import AccountReport
 from sora.mail.mailbox.mailbox_rules import find_or_create_mailbox, validate_mailbox_name
-from sora.mail.storing.append import DescribedBody
 from sora.mail.storing.batches import BATCH_SIZE
+from sora.mail.storing.described_body import DescribedBody
 from sora.mime.dates import find_arrival_date
 from sora.recovery.catalogue.formats import CatalogueMessage, find_hash
 from sora.recovery.catalogue.plan import PlannedMessage, StrayBody

@@ -15,8 +15,9 @@ from sora.core.flags import DELETED
 from sora.core.ids import MailboxId
 from sora.core.mailbox.names import INBOX
 from sora.mail.reading.message_reader import split_rows
-from sora.mail.storing.append import Appender, DescribedBody
+from sora.mail.storing.append import Appender
 from sora.mail.storing.batches import BATCH_OCTETS, BATCH_SIZE, is_fatal
+from sora.mail.storing.described_body import DescribedBody
 from sora.mail.storing.importing import (
     UNKNOWN_SKIPS,
     LostMailbox,

@@ -357,15 +357,16 @@ class DirectoryObjectStore:
             if len(entries) == limit:
                 break
             try:
-                status = file.stat()
+                status = os.stat(file)
             except FileNotFoundError:
                 continue
             entries.append((key, status.st_size, status.st_mtime))
         return entries
 
-    def _walk_keys(self, prefix: str, after: str) -> Iterator[tuple[str, Path]]:
-        """Yield keys in order, skipping directories that cannot contain a requested key."""
-        stack: list[tuple[str, Path, bool]] = [("", self._objects, True)]
+    def _walk_keys(self, prefix: str, after: str) -> Iterator[tuple[str, str]]:
+        """Yield keys in order with their files, skipping directories that cannot contain a requested key."""
+        top = prefix[: prefix.rfind("/") + 1]
+        stack = [(top, os.path.dirname(self._make_file_name(top)), True)]
         while stack:
             text, path, is_folder = stack.pop()
             if not is_folder:
@@ -374,9 +375,12 @@ class DirectoryObjectStore:
                 continue
             if not _may_hold(text, prefix, after):
                 continue
+            # The journal asks for the last few of a thousand files, so plain names are compared without decoding.
+            passed = after[len(text) :] if after.startswith(text) else ""
+            entries = [entry for entry in _list_folder(path) if entry > passed or "+" in entry or "%" in entry]
             # Folders sort as "name/", which is how their keys continue.
-            below = sorted((_decode_entry(text, entry) for entry in _list_folder(path)), reverse=True)
-            stack.extend((name, path / file, folder) for name, file, folder in below)
+            below = sorted((_decode_entry(text, entry) for entry in entries), reverse=True)
+            stack.extend((name, f"{path}/{file}", folder) for name, file, folder in below)
 
 
 def find_store_owner(path: Path) -> FileOwner | None:
@@ -420,7 +424,7 @@ def remove_label_files(path: Path) -> None:
     shutil.rmtree(path / _LABELS, ignore_errors=True)
 
 
-def _list_folder(path: Path) -> list[str]:
+def _list_folder(path: Path | str) -> list[str]:
     try:
         return os.listdir(path)
     except FileNotFoundError:

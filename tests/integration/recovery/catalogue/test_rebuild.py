@@ -19,7 +19,8 @@ from sora.config.load import parse_configuration
 from sora.core.errors import DatabaseUnavailable, ObjectStoreUnavailable
 from sora.mail.account_report import AccountReport
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
-from sora.mail.storing.append import Appender, DescribedBody, describe_body
+from sora.mail.storing.append import Appender
+from sora.mail.storing.described_body import DescribedBody, describe_body
 from sora.recovery.catalogue import mailboxes
 from sora.recovery.catalogue.formats import find_hash
 from sora.recovery.catalogue.rebuild import rebuild_from_catalogue

@@ -12,7 +12,8 @@ from sora.core.ids import ThreadId
 from sora.mail.delivery.deliver import Deliverer
 from sora.mail.filing_decision import DeliveryEnvelope, DeliveryOutcome, DeliveryTarget
 from sora.mail.reading.part_reader import run_at_once
-from sora.mail.storing.append import Appender, DedupScope, DescribedBody
+from sora.mail.storing.append import Appender, DedupScope
+from sora.mail.storing.described_body import DescribedBody
 from sora.mime.description import BodyDescription
 from sora.storage.interfaces.model import FetchRow, FetchWant, NewMailbox
 from tests.support.blocking_store import BlockingStore

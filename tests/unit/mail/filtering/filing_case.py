@@ -16,7 +16,7 @@ from sora.mail.filtering.script_outcome import ScriptOutcomes
 from sora.mail.mailbox.metadata import MetadataUseCases
 from sora.mail.mailbox.sharing import MailboxSharing
 from sora.mail.reading.part_reader import run_at_once
-from sora.mail.storing.append import DescribedBody
+from sora.mail.storing.described_body import DescribedBody
 from sora.storage.interfaces.model import FetchWant, NewMailbox
 from sora.storage.interfaces.outbox import OutgoingMessage
 from tests.unit.mail.delivery.deliver_case import DeliverCase

@@ -26,7 +26,8 @@ from sora.mail.delivery.deliver import Deliverer
 from sora.mail.filing_decision import ArrivalInfo, FilingDecision, decide_for_inbox
 from sora.mail.filtering.compiled_scripts import ScriptPrograms, ScriptUseCases
 from sora.mail.mailbox.shared_store import NamespacedStore
-from sora.mail.storing.append import Appender, DescribedBody
+from sora.mail.storing.append import Appender
+from sora.mail.storing.described_body import DescribedBody
 from sora.recovery.backup.loss_estimate import BackupSetup
 from sora.servers.admin_api.calls import WRONG_KEY_DELAY, ApiCallerLookup, ApiCallHandler
 from sora.servers.http.connection_limits import HttpConnectionLimits

@@ -10,7 +10,7 @@ from sora.mail.delivery.list_expansion import ForwardingServices
 from sora.mail.filing_decision import ArrivalInfo, FilingDecision
 from sora.mail.filtering.redirects import RedirectRules
 from sora.mail.passed_on import SUPPLIED_MARK
-from sora.mail.storing.append import DescribedBody
+from sora.mail.storing.described_body import DescribedBody
 from sora.storage.interfaces.model import FetchWant
 from sora.storage.interfaces.outbox import NewOutgoing, OutgoingReason
 from tests.unit.servers.admin_api.api_case import ApiTestCase, HttpResponse

@@ -8,6 +8,7 @@ import contextlib
 import random
 from collections import deque
 from collections.abc import Callable
+from operator import attrgetter
 from typing import Any, Final, TypeVar
 
 import attrs
@@ -44,6 +45,7 @@ Their rounds begin together, and a new connection costs much more than their sta
 _STOP_MAX: Final = 5.0
 """Seconds for which `stop` waits for running statements."""
 
+_get_opening_time: Final = attrgetter("opened_at")
 ConnectionJob = Callable[[DatabaseConnection], "Deferred[Any]"]
 
 
@@ -198,9 +200,13 @@ class ConnectionPool:
         return answer
 
     def _take_idle(self) -> DatabaseConnection | None:
-        """Return the idle connection that was used last, or None. One that was idle for a while is checked first."""
+        """Return the oldest idle connection, or None. One that was idle for a while is checked first.
+
+        The oldest has the most prepared statements, and it is the one that stays when others are closed.
+        """
         while self._idle:
-            connection = self._idle.pop()
+            connection = min(self._idle, key=_get_opening_time)
+            self._idle.remove(connection)
             connection.on_lost = None
             if not connection.is_writable and self._is_outdated(connection):
                 self._remove_connection(connection)
@@ -319,6 +325,8 @@ class ConnectionPool:
             request = self._requests.popleft()
             request.running = self._start_job(request.job, connection)
             request.running.addCallbacks(self._answer_request, self._answer_request, (request,), {}, (request,))
+        if not self._requests:
+            self._end_patience()
         if self._running and (self._requests or len(self.connections) < self.settings.min_connections):
             self._open_if_needed()
         if self._idle_deferred is not None and not self.in_use_count and not self._idle_deferred.called:

@@ -9,6 +9,7 @@ from sora.mime.description import BodyDescription
 from sora.storage.interfaces.model import NewBody
 from sora.storage.interfaces.texts import make_summary
 from sora.storage.postgres.connection.binary import make_octet_array, make_text_array
+from sora.storage.postgres.mail.texts import FILES_WAIT, FILES_WITHOUT_TEXT
 from sora.storage.postgres.rows import clean_text, write_json
 from sora.storage.postgres.sql_store import TextPolicy
 
@@ -83,9 +84,16 @@ def _make_description_row(number: int, description: BodyDescription, texts: Text
         "refs": description.references or None,
         "preview": "" if texts.are_packed else description.preview,
         "description": description.version,
-        "attachments": int(may_have_files(description.structure)),
+        "attachments": _choose_attachment_state(description),
         "summary": _write_summary(description, texts) if texts.are_packed else None,
     }
+
+
+def _choose_attachment_state(description: BodyDescription) -> int:
+    """Return the first value of `bodies.attachments`."""
+    if description.has_only_textless_files:
+        return FILES_WITHOUT_TEXT
+    return FILES_WAIT if may_have_files(description.structure) else 0
 
 
 def _write_summary(description: BodyDescription, texts: TextPolicy) -> str:

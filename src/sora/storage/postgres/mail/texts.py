@@ -216,10 +216,10 @@ _CANCEL_COPIES: Final = SqlStatement(
 # ---------------------------------------------------------------- texts of attachments
 
 # Values of `bodies.attachments`. It is 0 for a body without files, and NULL if an earlier version has described it.
-_FILES_WAIT: Final = 1
+FILES_WAIT: Final = 1
 _FILES_IN_TEXT: Final = 2
-_FILES_WITHOUT_TEXT: Final = 3
-_HAS_WAITING_FILES: Final = f"b.attachments = {_FILES_WAIT} AND b.condemned_at IS NULL"
+FILES_WITHOUT_TEXT: Final = 3
+_HAS_WAITING_FILES: Final = f"b.attachments = {FILES_WAIT} AND b.condemned_at IS NULL"
 _IS_DELAYED: Final = "is_item_delayed('attachments', 'body ' || b.id)"
 _WAITING_ATTACHMENTS: Final = SqlStatement(f"""
 SELECT {_BODY_REF}, find_body_account(b.id), b.summary IS NULL
@@ -236,9 +236,9 @@ SELECT count(*), count(*) FILTER (WHERE 'body ' || b.id IN (SELECT item FROM stu
 _QUEUE_ATTACHMENTS: Final = SqlStatement(f"""
 WITH page AS (SELECT id FROM bodies WHERE id > %(after)s ORDER BY id LIMIT {_STEP}),
 queued AS (
-    UPDATE bodies SET attachments = {_FILES_WAIT} WHERE id = ANY (ARRAY(
+    UPDATE bodies SET attachments = {FILES_WAIT} WHERE id = ANY (ARRAY(
         SELECT id FROM bodies WHERE id = ANY (ARRAY(SELECT id FROM page))
-           AND (attachments IS NULL OR attachments IN ({_FILES_IN_TEXT}, {_FILES_WITHOUT_TEXT}))
+           AND (attachments IS NULL OR attachments IN ({_FILES_IN_TEXT}, {FILES_WITHOUT_TEXT}))
          ORDER BY id FOR NO KEY UPDATE))
 )
 SELECT max(id) FROM page
@@ -251,7 +251,7 @@ _SEARCH_TEXT: Final = OctetStatement(f"""
 SELECT (SELECT convert_to(t.body_text, 'UTF8') FROM body_texts AS t WHERE t.body_id = m.body_id)
   FROM messages AS m
  WHERE m.mailbox_id = %(mailbox)s::bigint AND m.uid = %(uid)s::bigint
-   AND (SELECT b.attachments IN ({_FILES_WAIT}, {_FILES_IN_TEXT}) FROM bodies AS b WHERE b.id = m.body_id)
+   AND (SELECT b.attachments IN ({FILES_WAIT}, {_FILES_IN_TEXT}) FROM bodies AS b WHERE b.id = m.body_id)
 """)
 
 
@@ -472,7 +472,8 @@ class PostgresTexts(SqlStore):
         self, body: BodyId, version: int, search_text: bytes | None, *, has_files: bool
     ) -> None:
         parameters = {"body": str(body), "version": str(version), "files": "t" if has_files else "f"}
-        await self._database.change(_RECORD_ATTACHMENTS, {**parameters, "text": make_octet_array([search_text])})
+        values = {**parameters, "text": make_octet_array([search_text])}
+        await self._database.change(_RECORD_ATTACHMENTS, values, mailboxes=() if search_text is None else None)
 
     @returns_deferred
     async def read_search_text(self, mailbox: MailboxId, uid: int) -> bytes | None:
