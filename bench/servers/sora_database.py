@@ -13,8 +13,9 @@ _TABLE_SIZES = (
     "(SELECT oid FROM pg_namespace WHERE nspname NOT LIKE 'pg\\_%' AND nspname <> 'information_schema') ORDER BY 1"
 )
 _STAGED_BODIES = "SELECT count(*) FROM staged_bodies"
+# The notice wakes the job. An older checkout lacks its function, `announce_job_work_queued`.
 _MAKE_TEXTS_DUE = """
-WITH due AS (UPDATE waiting_texts SET due_at = now() WHERE due_at > now())
+WITH due AS (UPDATE waiting_texts SET due_at = now() WHERE due_at > now() RETURNING pg_notify('sora', '0:0:-8'))
 SELECT count(*) FROM waiting_texts
 """
 _UNASSIGNED_TEXTS = "SELECT count(*) FROM waiting_texts WHERE account_id IS NULL"

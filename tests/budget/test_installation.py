@@ -14,7 +14,6 @@ from bench.servers.sora_database import ROWS_READ
 
 from sora.jobs.worker import BackgroundWorker
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
-from sora.recovery.journal import keeper
 from sora.storage import batched_ledger
 from tests.integration.serving import HOST, PASSWORD, PASSWORD_HASH, TIMEOUT, ServiceTests, in_thread, message
 from tests.support import warm
@@ -51,7 +50,6 @@ class InstallationTests(ServiceTests):
         self.jobs: dict[str, BackgroundWorker] = {}
         self.patch(BackgroundWorker, "_start_round", lambda job: self.jobs.update({job.name: job}))
         self.patch(batched_ledger, "WRITE_DELAY", 600.0)
-        self.patch(keeper, "QUIET_TIME", 0.0)
         self.check_password = mock.Mock(wraps=bcrypt.checkpw)
         self.patch(bcrypt, "checkpw", self.check_password)
         # PostgreSQL would rightly read such small tables whole. Later tests reuse the database.
@@ -88,8 +86,8 @@ class InstallationTests(ServiceTests):
         await journal.step()
         await self.until(lambda: journal._base is None)
         await backup.step()
-        # An idle round closes the journal's connection, which then reports its rows.
-        await journal.step()
+        # The journal's connection reports its rows when it ends.
+        journal._writer.close()
         await self.until(lambda: set(self.sql(BACKENDS)) <= self.backends)
 
     async def read_counters(self) -> Counter[str]:

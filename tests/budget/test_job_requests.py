@@ -7,7 +7,7 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred, succeed
 from twisted.trial import unittest
 
-from sora.config.storage import UploaderSection
+from sora.config.storage import BURST_CHANGES, Uploader
 from sora.core.ids import MailboxId
 from sora.jobs import text_pack_access, text_packing
 from sora.jobs.packing import PACK_BODIES, BodyPacker
@@ -43,7 +43,7 @@ class SteadyUploadTests(unittest.SynchronousTestCase):
     def deliver(self, count: int = 1, *, pause: int = 1) -> None:
         """Store messages together, and let some seconds pass."""
         self.successResultOf(self.store.messages.insert([new_message(self.inbox) for _ in range(count)]))
-        self.uploader.announce_staged()
+        self.uploader.announce_work()
         self.clock.pump([0.5] * 2 * pause)
 
     def count_staged_and_puts(self) -> tuple[int, int]:
@@ -70,6 +70,34 @@ class SteadyUploadTests(unittest.SynchronousTestCase):
         self.deliver()
         self.deliver(PACK_BODIES + 5)
         self.assertEqual(self.count_staged_and_puts(), (5, 2))
+
+    def test_waiting_bodies_leave_before_a_segment_only_if_their_copies_would_cost_more(self) -> None:
+        self.deliver()
+        self.deliver(4)
+        for octets, expected in ((10_000, (4, 1)), (1_000_000, (0, 2))):
+            uploading = aio.start(self.uploader.upload_before_segment(octets, 600.0))
+            self.clock.pump([0.1] * 3)
+            self.successResultOf(uploading)
+            self.assertEqual(self.count_staged_and_puts(), expected)
+
+    def test_segment_does_not_wait_longer_than_its_limit_for_an_upload_that_hangs(self) -> None:
+        self.patch(self.bucket, "put", lambda *_: Deferred())
+        self.deliver()
+        uploading = aio.start(self.uploader.upload_before_segment(1, 2.0))
+        self.clock.advance(1.9)
+        self.assertNoResult(uploading)
+        self.clock.advance(0.2)
+        self.successResultOf(uploading)
+
+    def test_steady_mail_is_left_to_the_next_segment_but_a_burst_is_not(self) -> None:
+        self.uploader.precedes_segments, self.uploader._pack_delay = True, 0.0
+        for _ in range(5):
+            self.deliver()
+        self.assertEqual(self.count_staged_and_puts(), (4, 1))
+        for _ in range(4 * BURST_CHANGES):
+            self.uploader.announce_work()
+            self.clock.advance(1 / BURST_CHANGES)
+        self.assertEqual(self.count_staged_and_puts(), (0, 2))
 
 
 class TextPackRequestTests(PackJobCase):

@@ -145,6 +145,11 @@ class OutgoingMailQueued(FeedEvent):
     """The outgoing queue has new work. Announced under `OUTGOING_QUEUE`."""
 
 
+@value
+class JobWorkQueued(FeedEvent):
+    """A sleeping job has work that no change of a mailbox announces. Announced under `OUTGOING_QUEUE`."""
+
+
 # Listeners subscribe by the id of a mailbox. Other subjects have ids that no mailbox has.
 OUTGOING_QUEUE: Final = MailboxId(0)
 EVERYONE_FEED_ID: Final = MailboxId(-(2**62))

@@ -84,6 +84,7 @@ class AttachmentExtractor(BackgroundWorker):
             return False
         async with hold_lease(self._leases, _NAME, holder=self._holder, seconds=_LEASE, clock=self._clock) as lease:
             if lease is None:
+                self.announce_work()
                 return False
             places = {account: place for place, account in enumerate(self._served)}
             newest = {one.account: place for place, one in reversed(list(enumerate(waiting)))}

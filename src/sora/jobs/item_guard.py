@@ -4,6 +4,7 @@ A failure of the whole store is no item's fault. After an error of the object st
 the two apart. After an error of the database, recording the delay does. In an outage the job's round fails instead.
 """
 
+import math
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from enum import Enum, auto
@@ -58,6 +59,8 @@ class ItemGuard:
         self._job = job
         self._clock = clock
         self._shown = 2 * interval + _SHOWN_MARGIN
+        self.failed_at = -math.inf
+        """When an item has last failed. Its first pauses are short, so the job does not sleep yet."""
         self._stuck = stuck
         self._objects = objects
         self._reported: dict[str, float] = {}
@@ -145,6 +148,7 @@ class ItemGuard:
     # ------------------------------------------------------------ both
 
     async def _record_failure(self, items: Collection[str], error: Exception, pause: float) -> None:
+        self.failed_at = self._clock.seconds()
         # The text of an unexpected error may quote mail.
         reason = str(error) if isinstance(error, SoraError) else f"internal error ({type(error).__name__})"
         await self._stuck.delay(self._job, items, reason, shown=pause + self._shown)
@@ -163,6 +167,8 @@ class ItemGuard:
 
 class NoItemGuard:
     """Stands for the `ItemGuard` of a job that runs by itself. Nothing is recorded, so a failure ends the round."""
+
+    failed_at = -math.inf
 
     async def attempt(
         self,

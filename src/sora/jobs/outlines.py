@@ -74,6 +74,8 @@ class Outliner(BackgroundWorker):
                 await rest_after_work(self._clock, began, share=_SHARE)
                 return True
         self._horizon = progress.newest
+        if horizon < progress.newest:
+            self.announce_work()
         await self._outline_bodies(await self._find_due_bodies())
         return False
 
@@ -95,6 +97,7 @@ class Outliner(BackgroundWorker):
             return True
         async with hold_lease(self._leases, _NAME, holder=self._holder, seconds=_LEASE, clock=self._clock) as lease:
             if lease is None:
+                self.announce_work()
                 return False
             for ref in refs:
                 with MemoryClaim(self._memory) as claim:

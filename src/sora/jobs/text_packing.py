@@ -96,6 +96,10 @@ class TextPacker(BackgroundWorker):
         self._converted = 0
         """Bodies whose texts have left the database since the last report."""
 
+    def choose_pause(self) -> float:
+        """No notice tells that `delay` has passed."""
+        return min(super().choose_pause(), max(self._delay, self._interval))
+
     async def step(self) -> bool:
         """Do one piece of the work that is due."""
         if self._clock.seconds() >= self._convert_at:
@@ -111,7 +115,7 @@ class TextPacker(BackgroundWorker):
         if is_due or work.recent:
             self._count_at = 0.0
         await self._report_progress(is_finished=not work.has_due_texts)
-        if has_worked and work.recent:
+        if work.has_arrivals or (has_worked and work.recent):
             # Other work can last for days, so recent mail does not wait for its end. Some of it may be packed now.
             work = await self._texts.find_work(garbage_age=self._delay, after=self._recent_position)
         if not (work.recent and self._reader.has_cache):
@@ -129,6 +133,7 @@ class TextPacker(BackgroundWorker):
         name = self.name or ""
         async with hold_lease(self._leases, name, holder=self._holder, seconds=_LEASE, clock=self._clock) as lease:
             if lease is None:
+                self.announce_work()
                 return False
             if work.has_arrivals and await self._texts.assign_arrivals(delay=self._delay, enough=ENOUGH_BODIES):
                 return True

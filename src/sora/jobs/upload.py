@@ -19,7 +19,6 @@ from twisted.python.failure import Failure
 from sora import aio
 from sora.config.storage import UploaderSection
 from sora.core.errors import Busy, Corrupt, ObjectStoreUnavailable, Temporary
-from sora.core.events import FeedUrgency
 from sora.core.ids import BodyId
 from sora.jobs.item_guard import ObjectAccess
 from sora.jobs.packing import PACK_ATTEMPTS, PACK_BODIES, PACK_MIN, PACKED_MAX, BodyPacker
@@ -39,6 +38,13 @@ RELEASE_INTERVAL: Final = 60.0
 """Seconds until failed uploads are made due again: a body that always fails must not be tried after each success."""
 BACKLOG_INTERVAL: Final = 30.0
 """Seconds between two measurements of what waits to be uploaded."""
+BURST_CHANGES: Final = 64
+_BURST_DELAY: Final = 2.0
+"""So many seconds after so many changes a round begins anyway. The next segment could not wait for all their bodies."""
+_STEADY_TIME: Final = 10.0
+"""Mail that arrives within so many seconds after an upload is left to the round before the next segment."""
+_PUT_OCTETS: Final = 524_288
+"""Keeping so many octets in the journal costs as much as a request."""
 _CACHED_FIRST_MAX: Final = 64
 """Bodies of one claim whose texts are cached before the upload. Those of a burst are packed or cached just after it."""
 _CACHING_TIME_MAX: Final = 2.0
@@ -51,6 +57,8 @@ class Uploader(BackgroundWorker):
     With a `packer` small bodies are uploaded together. With a `feed` a round starts when no change was announced for
     `wake_delay`, so that a burst of deliveries is not slowed down by its own uploads, and after `wake_interval` at the
     latest. With `failed_uploads`, the first success after failures makes all failed uploads due.
+
+    On a node that writes the journal, steady mail is uploaded only by `upload_before_segment`.
     """
 
     def __init__(
@@ -74,7 +82,11 @@ class Uploader(BackgroundWorker):
         super().__init__("upload", clock=clock, interval=settings.wake_interval)
         self._bodies = bodies
         self._objects = objects
-        self._feed = feed
+        self.work_feed = feed
+        self.precedes_segments = False
+        """Whether `upload_before_segment` is called within seconds of each change."""
+        self.next_jobs: list[BackgroundWorker] = []
+        """The jobs whose work on a body begins after its upload."""
         self._packer = packer
         self._pack_delay = pack_delay
         self._small_claimed_at = -math.inf
@@ -93,17 +105,42 @@ class Uploader(BackgroundWorker):
         self._has_recovered = False
         self._release_next = 0.0
         self._pause_timer: IDelayedCall | None = None
+        self._claimed_at = -math.inf
+        self._change_count = 0
+        """Announcements since the last claim."""
+        self._is_queue_empty = False
+        """Whether the last round has seen that no body is staged, not even one that is not due."""
+        self._finished: aio.SharedResult[None] = aio.SharedResult()
 
     # ------------------------------------------------------------ when
 
-    def subscribe_to_feed(self) -> Callable[[], None] | None:
-        """Follow the changes of all mailboxes."""
-        if self._feed is None:
-            return None
-        return self._feed.subscribe_to_all(self.announce_staged, urgency=FeedUrgency.SOON)
+    def choose_pause(self) -> float:
+        """Sleep only while no body is staged: nothing announces the end of a pause or of a lease."""
+        return super().choose_pause() if self._is_queue_empty else self._interval
 
-    def announce_staged(self, _: object = None) -> None:
+    async def upload_before_segment(self, new_octets: int, limit: float) -> None:
+        """Return when the due bodies have left the database, or after `limit` seconds.
+
+        `new_octets`: the size of the staged bodies that the segment would contain.
+        """
+        if not self.running or self._failed_rounds:
+            return
+        if new_octets >= _PUT_OCTETS:
+            self._small_claimed_at = -math.inf
+        finished = self._finished.wait()
+        self.wake()
+        with contextlib.suppress(TimeoutError):
+            await aio.timeout(finished, limit, self._clock, TimeoutError)
+
+    def announce_work(self, _: object = None) -> None:
         """Announce that there may be new staged bodies; the next round waits for a pause between announcements."""
+        super().announce_work()
+        now = self._clock.seconds()
+        self._change_count += 1
+        if self.precedes_segments and self._change_count == BURST_CHANGES:
+            self.wake_at(now + _BURST_DELAY)
+        if self.precedes_segments and self._change_count < BURST_CHANGES and now < self._claimed_at + _STEADY_TIME:
+            return
         if self._pause_timer is not None:
             self._pause_timer.reset(self._settings.wake_delay)
         elif self.running:
@@ -154,10 +191,18 @@ class Uploader(BackgroundWorker):
             await self._claim_uploads(free, max(octets, 1))
             # A pack is one upload and leaves room for others.
             again = self._packer is not None and self._has_more and self._refusals == 0
-        if self._clock.seconds() >= self._backlog_next:
+        # After a sleep the queue is measured when the uploads have ended, so that the sleep can go on at once.
+        is_too_early, self._is_queue_empty = self._is_queue_empty and bool(self._running_uploads), False
+        if self._clock.seconds() >= self._backlog_next and not is_too_early:
             self._backlog_next = self._clock.seconds() + BACKLOG_INTERVAL
             await self._measure_backlog()
+        self._report_if_finished()
         return again
+
+    def _report_if_finished(self) -> None:
+        if not (self._running_uploads or self._uploaded or self._has_more or self._has_more_work):
+            finished, self._finished = self._finished, aio.SharedResult()
+            finished.fire(None)
 
     async def _release_failed_uploads(self) -> None:
         """Let bodies that failed during an outage skip the rest of their pauses."""
@@ -180,7 +225,7 @@ class Uploader(BackgroundWorker):
 
     async def _claim_uploads(self, free: int, octets: int) -> None:
         done, self._uploaded = self._uploaded, []
-        waiting = None
+        waiting, self._change_count = None, 0
         if self._packer is not None and not self._is_probing:
             free, octets, waiting = PACK_BODIES, min(octets, CLAIM_OCTETS_MAX), self._choose_waiting()
         try:
@@ -192,6 +237,10 @@ class Uploader(BackgroundWorker):
             self._uploaded += done
             raise
         self._has_more = len(uploads) == free or sum(len(upload.data) for upload in uploads) >= octets // 2
+        if done:
+            self._announce_uploads()
+        if uploads:
+            self._claimed_at = self._clock.seconds()
         if any(len(upload.data) <= PACKED_MAX for upload in uploads):
             self._small_claimed_at = self._clock.seconds()
         if self._cache_texts is not None and 0 < len(uploads) <= _CACHED_FIRST_MAX:
@@ -230,6 +279,8 @@ class Uploader(BackgroundWorker):
         if not self._running_uploads or (self._has_more and len(self._running_uploads) <= self._concurrency // 2):
             if self._has_more or self._uploaded:
                 self.wake_at(self._clock.seconds())
+            elif self._round is None:
+                self._report_if_finished()
         elif self._uploaded:
             self.wake_at(self._clock.seconds() + RECORD_DELAY)
 
@@ -268,9 +319,14 @@ class Uploader(BackgroundWorker):
         except Exception as error:  # noqa: BLE001 - as above
             await self._return_uploads(intact_uploads, error)
             return
+        self._announce_uploads()
         self._count_uploaded(len(intact_uploads), started)
         for upload in intact_uploads:
             await self.guard.withdraw(f"body {upload.ref.id}")
+
+    def _announce_uploads(self) -> None:
+        for job in self.next_jobs:
+            job.announce_work()
 
     def _count_uploaded(self, bodies: int, started: float) -> None:
         if self._refusals:
@@ -315,6 +371,7 @@ class Uploader(BackgroundWorker):
 
     async def _measure_backlog(self) -> None:
         count, octets, age = await self._bodies.read_upload_backlog()
+        self._is_queue_empty = not count
         metrics.STAGED_BODIES.set(count)
         metrics.STAGED_OCTETS.set(octets)
         metrics.STAGED_AGE.set(age)

@@ -29,8 +29,8 @@ log = Logger()
 _EXPONENT_MAX: Final = 30
 _PAUSE: Final = 2.0
 """Seconds after which a job that may not run asks again."""
-QUIET_TIME: Final = 60.0
-"""Seconds without changes and without work after which a job with a `work_feed` sleeps, and for how long at most."""
+SLEEP_TIME: Final = 60.0
+"""Seconds after which a sleeping job looks for work by itself, so that a lost notice only delays it."""
 ALL_WORK: Final = "all work"
 """The stuck item that stands for a job whose rounds fail."""
 _STUCK_FROM: Final = 3
@@ -70,7 +70,8 @@ class BackgroundWorker(Service):
         """Set for a job that pauses while the state of the database does not allow its work."""
         self.work_feed: ChangeFeed | None = None
         """Set for a job whose work comes from changes of mailboxes, so that it can sleep while there are none."""
-        self._active_at = clock.seconds()
+        self._expects_work = False
+        """Whether work was announced since the last round began."""
         self.database_clock: DatabaseClock | None = None
         """Set for each job of a server."""
         self._clock = clock
@@ -107,7 +108,9 @@ class BackgroundWorker(Service):
         """Start with a round at once, and follow announcements of new work."""
         self._feed_unsubscribers = [self.subscribe_to_feed()]
         if self.work_feed is not None:
-            self._feed_unsubscribers.append(self.work_feed.subscribe_to_all(self._end_sleep, urgency=FeedUrgency.SOON))
+            self._feed_unsubscribers.append(
+                self.work_feed.subscribe_to_all(self.announce_work, urgency=FeedUrgency.SOON)
+            )
         super().startService()  # type: ignore[no-untyped-call]
         self._start_round()
 
@@ -130,6 +133,20 @@ class BackgroundWorker(Service):
             self._has_more_work = True
         elif self._failed_rounds == 0:
             self._start_round()
+
+    def announce_work(self, _: object = None) -> None:
+        """End the sleep: a round begins within the job's interval, and takes all work that has gathered by then."""
+        if self._expects_work:
+            return
+        self._expects_work = True
+        if self._timer is not None and not self._failed_rounds:
+            self._timer.reset(max(min(self._timer.getTime() - self._clock.seconds(), self._interval), 0.0))
+
+    def choose_pause(self) -> float:
+        """Return the seconds until the next round, unless work is announced."""
+        if self.work_feed is None or self._clock.seconds() < self.guard.failed_at + SLEEP_TIME:
+            return self._interval
+        return max(self._interval, SLEEP_TIME)
 
     def wake_at(self, moment: float) -> None:
         """Schedule a round for `moment`, unless an earlier one is scheduled."""
@@ -173,7 +190,7 @@ class BackgroundWorker(Service):
 
     def _start_round(self) -> None:
         self._cancel_timer()
-        self._has_more_work = False
+        self._has_more_work = self._expects_work = False
         running = self._round = aio.start(self._run_round())
         running.addCallbacks(self._finish_round, self._finish_failed_round)
 
@@ -197,20 +214,10 @@ class BackgroundWorker(Service):
         self._round = None
         self._failed_rounds = 0
         if more or self._has_more_work:
-            self._active_at = self._clock.seconds()
             # Even then the reactor handles other events between two rounds.
             self._schedule_round(0.0)
         else:
-            self._schedule_round(max(self._interval, QUIET_TIME) if self._is_asleep else self._interval)
-
-    @property
-    def _is_asleep(self) -> bool:
-        return self.work_feed is not None and self._clock.seconds() - self._active_at >= QUIET_TIME
-
-    def _end_sleep(self, _: object) -> None:
-        if self._is_asleep and self._timer is not None and not self._failed_rounds:
-            self._timer.reset(self._interval)
-        self._active_at = self._clock.seconds()
+            self._schedule_round(self._interval if self._expects_work else self.choose_pause())
 
     def _finish_failed_round(self, failure: Failure) -> None:
         self._round = None

@@ -47,15 +47,40 @@ class WorkerTests(unittest.SynchronousTestCase):
         self.successResultOf(self.job.stopService())
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
-    def test_job_sleeps_while_no_mailbox_changes_and_resumes_its_interval_after_a_change(self) -> None:
+    def start_sleeping_job(self) -> Callable[[object], None]:
+        """Return the job's listener of the change feed."""
         listeners = []
         self.job.work_feed = SimpleNamespace(subscribe_to_all=lambda listener, urgency: listeners.append(listener))
         self.job.startService()
+        return listeners[0]
+
+    def test_sleeping_job_looks_for_unannounced_work_once_a_minute(self) -> None:
+        self.start_sleeping_job()
         self.clock.pump([10] * 18)
-        self.assertEqual(self.job.rounds, 7 + 2)
-        listeners[0](None)
-        self.clock.pump([10] * 3)
-        self.assertEqual(self.job.rounds, 7 + 2 + 3)
+        self.assertEqual(self.job.rounds, 1 + 3)
+
+    def test_changes_within_an_interval_start_one_round(self) -> None:
+        announce = self.start_sleeping_job()
+        for _ in range(10):
+            announce(None)
+            self.clock.advance(1)
+        self.assertEqual(self.job.rounds, 2)
+        self.clock.pump([10] * 5)
+        self.assertEqual(self.job.rounds, 2)
+
+    def test_change_during_a_round_starts_another_one(self) -> None:
+        running: Deferred[bool] = Deferred()
+        self.job.act = lambda: self.job.rounds == 1 and running
+        self.start_sleeping_job()(None)
+        running.callback(False)
+        self.clock.advance(10)
+        self.assertEqual(self.job.rounds, 2)
+
+    def test_job_does_not_sleep_just_after_an_item_has_failed(self) -> None:
+        self.job.guard.failed_at = 0.0
+        self.start_sleeping_job()
+        self.clock.pump([10] * 11)
+        self.assertEqual(self.job.rounds, 1 + 6)
 
     def test_job_reads_objects_in_its_own_name_even_if_a_client_has_started_the_round(self) -> None:
         requesters: list[Requester] = []

@@ -56,7 +56,7 @@ from sora.storage.disk.recent_bodies import RecentBodyReader
 from sora.storage.interfaces.mail_store import BodySource
 from sora.storage.postgres.mail.retention import MessageAgeLimits
 
-_SLEEPING_JOBS = (AttachmentExtractor, Outliner, QuotaNotifier, SortKeyPacker, TextPacker)
+_SLEEPING_JOBS = (AttachmentExtractor, Outliner, QuotaNotifier, SortKeyPacker, TextIndexer, TextPacker)
 """The jobs that only changes of mail give urgent work."""
 
 
@@ -88,7 +88,7 @@ class BackgroundJobs:
     def wake_uploader(self) -> None:
         """Tell the uploader, if it is enabled, that new bodies are staged."""
         if self._uploader is not None:
-            self._uploader.announce_staged()
+            self._uploader.announce_work()
 
     def apply_configuration(self, configuration: Configuration) -> None:
         """Apply changed certificate settings; the other jobs keep their settings."""
@@ -118,14 +118,15 @@ def make_mail_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
         find_cache_directory(services.configuration), bodies, run_in_thread=services.storage.texts.run_in_thread
     )
     texts = services.storage.texts.with_body_reader(recent)
-    keeper, watch = _make_journal_jobs(services)
+    uploader = _make_uploader(services, texts)
+    keeper, watch = _make_journal_jobs(services, uploader)
     own_work = (
         ClockWatcher(services.store.database_clock, clock=services.reactor),
-        *_make_upload_jobs(services, texts),
+        uploader,
         *_make_cleanup_jobs(services, watch),
         *_make_account_jobs(services),
         *_make_cell_jobs(services),
-        *_make_search_jobs(services, recent, texts),
+        *_make_search_jobs(services, recent, texts, uploader),
         *_make_description_jobs(services),
         *_make_event_jobs(services),
         _add_pacer(BodyVerifier(services.store, services.storage.objects, reactor=services.reactor), services.reactor),
@@ -157,12 +158,12 @@ def find_pack_delay(configuration: Configuration) -> float:
     return configuration.uploader.pack_delay if may_wait else 0.0
 
 
-def _make_upload_jobs(services: ServerServices, texts: TextReader) -> Iterator[BackgroundWorker]:
+def _make_uploader(services: ServerServices, texts: TextReader) -> Uploader | None:
     configuration, storage, store = services.configuration, services.storage, services.store
     if not configuration.uploader.enabled:
-        return
+        return None
     caches_texts = store.policy.texts.are_packed and texts.has_cache
-    yield Uploader(
+    return Uploader(
         store.bodies,
         storage.objects,
         clock=services.reactor,
@@ -248,13 +249,15 @@ def _make_cell_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
     yield MoveSettler(list_moves, cells.settle_move, clock=clock, keeper=keeper)
 
 
-def _make_search_jobs(services: ServerServices, bodies: BodySource, texts: TextReader) -> Iterator[BackgroundWorker]:
+def _make_search_jobs(
+    services: ServerServices, bodies: BodySource, texts: TextReader, uploader: Uploader | None
+) -> Iterator[BackgroundWorker]:
     configuration, store, clock = services.configuration, services.store, services.reactor
     indexer = TextIndexer(
         store.text_indexes, clock=clock, feed=store.feed, background=services.parsing.run_with_lowest_priority
     )
     yield _add_pacer(indexer, clock)
-    if not configuration.uploader.enabled:
+    if uploader is None:
         return
     packer = TextPacker(
         store.texts,
@@ -266,6 +269,7 @@ def _make_search_jobs(services: ServerServices, bodies: BodySource, texts: TextR
         converts=store.policy.texts.are_packed,
         concurrency=configuration.storage.text_pack_concurrency,
     )
+    uploader.next_jobs.append(packer)
     yield _add_pacer(packer, clock)
     if configuration.attachments.enabled:
         attachments = AttachmentReader(
@@ -284,6 +288,7 @@ def _make_search_jobs(services: ServerServices, bodies: BodySource, texts: TextR
             clock=clock,
             memory=services.job_memory,
         )
+        uploader.next_jobs.append(extractor)
         yield _add_pacer(extractor, clock)
 
 
@@ -313,7 +318,7 @@ def _make_description_jobs(services: ServerServices) -> Iterator[BackgroundWorke
         yield _add_pacer(outliner, services.reactor)
 
 
-def _make_journal_jobs(services: ServerServices) -> tuple[JournalKeeper | None, WriterWatch]:
+def _make_journal_jobs(services: ServerServices, uploader: Uploader | None) -> tuple[JournalKeeper | None, WriterWatch]:
     configuration, store, objects, reactor = (
         services.configuration,
         services.store,
@@ -324,7 +329,7 @@ def _make_journal_jobs(services: ServerServices) -> tuple[JournalKeeper | None, 
     keeper = None
     if section.enabled:
         writer = JournalWriter(store, objects, reactor, operator_keys=list_operator_keys(configuration))
-        keeper = JournalKeeper(store, writer, reactor=reactor, interval=section.interval, keep=keep)
+        keeper = JournalKeeper(store, writer, reactor=reactor, interval=section.interval, keep=keep, uploader=uploader)
     return keeper, WriterWatch(
         JournalFence(store, objects, needs_journal=section.enabled),
         keeper,

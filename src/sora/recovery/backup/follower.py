@@ -48,8 +48,6 @@ _SURVEY_INTERVAL: Final = 3_600.0
 """Seconds after which the journals are compared from the newest base of the place."""
 _BASE_AGE_MIN: Final = 86_400.0
 """A place that can restore the present state gets at most one further base in so many seconds."""
-_RESTING_FROM: Final = 3
-"""Periods without a segment after which not every round is recorded."""
 _SEGMENTS_AT_ONCE: Final = 16
 _PREDECESSORS_MAX: Final = 1_000
 """A segment follows one of so many before it. Only attempts that were not confirmed lie in between."""
@@ -87,6 +85,7 @@ class BackupFollower(BackgroundWorker):
         self._check = PlaceCheck(store, place, reactor)
         self._next_period = 0.0
         """0 unless the last round has found this server to be the owner."""
+        self._has_caught_up = False
         self._idle_periods = 0
         self._idle_position = ""
         self._next_survey = 0.0
@@ -96,10 +95,14 @@ class BackupFollower(BackgroundWorker):
         self._damaged_keys: set[str] = set()
         self._troubles = CopyTroubles()
 
+    def choose_pause(self) -> float:
+        """Each segment wakes the job, so a place that has everything needs only its signs of life."""
+        until_next_period = self._next_period + self._interval / 2 - self._clock.seconds()
+        return max(until_next_period, self._interval / 2) if self._has_caught_up else self._interval
+
     async def step(self) -> bool:
         """Run one round, and record how it has ended."""
-        if await self._is_resting():
-            return False
+        self._has_caught_up = False
         place, record = self._place, await self._store.journal.read_record()
         if record.place_hold is not None:
             await self._check.review_hold()
@@ -122,19 +125,13 @@ class BackupFollower(BackgroundWorker):
                 raise Temporary(f"nothing can be copied to {place.name}: {problem}") from None
         return False
 
-    async def _is_resting(self) -> bool:
-        """Return whether this round has nothing to do: without changes, one record in each period is enough."""
-        if self._idle_periods < _RESTING_FROM or self._clock.seconds() >= min(self._next_period, self._next_survey):
-            return False
-        target = await self._store.backups.read_target(self._place.name)
-        return target is not None and target.copied_position == target.position
-
     async def _follow(self, target: FollowingTarget) -> None:
         now, place = self._clock.seconds(), self._place
         is_survey = now >= self._next_survey or target.copied_position is None or not self._backups
         is_current = target.copied_position == target.position and not is_survey
         if is_current and await self._stay_idle(target):
             await self._store.backups.record_round(place.name, place.node, reached=target)
+            self._has_caught_up = True
             return
         repository = await self._open_place(is_survey=is_survey)
         async with hold_lease(self._store.leases, "backup copy", seconds=_LEASE_SECONDS, clock=self._clock) as lease:
@@ -159,6 +156,7 @@ class BackupFollower(BackgroundWorker):
             if is_survey:
                 await copy.retry_unreadable()
                 self._next_survey = now + _SURVEY_INTERVAL
+            self._has_caught_up = is_whole
 
     def _begin_period(self, target: FollowingTarget, *, idle_periods: int) -> None:
         self._idle_position = target.position

@@ -8,10 +8,12 @@ that the segment has, and a database that does not know it was set back.
 # ruff: noqa: S608  the pieces are constants, and names from PostgreSQL's catalog
 
 import os
+import select
 import socket
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
+from functools import cached_property
 from typing import Any, Final
 
 import attrs
@@ -49,13 +51,19 @@ SET LOCAL lock_timeout = '5s'; SET LOCAL jit = off; SET LOCAL idle_in_transactio
 _LOCK: Final = "LOCK journal_position IN EXCLUSIVE MODE"
 # A partition that is attached after the snapshot would hide the rows that have moved into it.
 _LOCK_DAILY_TABLES: Final = f"LOCK {', '.join(DAILY_TABLES)} IN ACCESS SHARE MODE"
+# Any change of a table or of a column writes a row of the catalog. Objects of PostgreSQL itself have lower ids.
+_CATALOG_MARK: Final = """
+(SELECT sum(hashtextextended(xmin::text, id::bigint))::text
+   FROM (SELECT xmin, oid FROM pg_class WHERE oid >= 16384
+         UNION ALL SELECT xmin, attrelid FROM pg_attribute WHERE attrelid >= 16384 AND attnum > 0) AS c (xmin, id))
+"""
 _FACTS: Final = f"""
 SELECT extract(epoch FROM now())::float8, (SELECT max(version) FROM schema_version),
        (SELECT max(version) FROM schema_functions), (SELECT encode(value, 'hex') FROM keys WHERE name = 'catalogue'),
        (SELECT value FROM keys WHERE name = 'scram salts'), coalesce((SELECT name FROM own_cell), ''),
        position, timeline, layout, coalesce(weight, 0), coalesce(cardinality(attempts) > 0, false),
        ARRAY(SELECT DISTINCT relation FROM journal_notes), coalesce(moment, 0),
-       extract(epoch FROM {TIME_WITHOUT_LEAP})::float8
+       extract(epoch FROM {TIME_WITHOUT_LEAP})::float8, {_CATALOG_MARK}
   FROM (SELECT) AS one LEFT JOIN journal_position ON true
 """
 _SEQUENCES: Final = """
@@ -77,7 +85,7 @@ SELECT number FROM journal_position
 """
 
 
-@attrs.frozen
+@attrs.frozen(slots=False)
 class _Snapshot:
     """The values of `_FACTS`, and the recorded tables."""
 
@@ -106,7 +114,7 @@ class _Snapshot:
     def secret_key(self) -> bytes:
         return derive_secret_key(self.salt_key)
 
-    @property
+    @cached_property
     def layout(self) -> str:
         """A text that changes when segments no longer fit the earlier bases."""
         facts = (self.version, self.functions_version, self.database, name_key(self.secret_key), self.tables)
@@ -216,12 +224,23 @@ class SnapshotReader:
         self._socket: socket.socket | None = None
         self._is_aborted = False
         self._snapshot: _Snapshot
+        self._catalog_mark = ""
+        self._tables: list[RecordedTable] = []
         self._sink: _BlockSink | None = None
 
     @property
     def progress(self) -> object:
         """A value that changes while rows arrive. Any thread may read it."""
         return self._sink and self._sink.collected_size
+
+    @property
+    def is_disconnected(self) -> bool:
+        """Whether PostgreSQL or a proxy has ended the idle connection. Otherwise nothing arrives on it."""
+        if self._socket is None or self._is_aborted:
+            return self._is_aborted
+        poller = select.poll()
+        poller.register(self._socket, select.POLLIN)
+        return bool(poller.poll(0))
 
     def abort(self) -> None:
         """End the connection at once, and with it a running method. Any thread may call this."""
@@ -250,9 +269,11 @@ class SnapshotReader:
 
     def _take_snapshot(self, cursor: Any) -> _Snapshot:
         cursor.execute(_FACTS)
-        facts = cursor.fetchone()
-        cursor.execute(journal_tables.DESCRIBE_TABLES)
-        snapshot = self._snapshot = _Snapshot(*facts, journal_tables.read_recorded_tables(cursor.fetchall()))  # type: ignore[call-arg]
+        *facts, catalog_mark = cursor.fetchone()
+        if catalog_mark != self._catalog_mark:
+            cursor.execute(journal_tables.DESCRIBE_TABLES)
+            self._tables, self._catalog_mark = journal_tables.read_recorded_tables(cursor.fetchall()), catalog_mark
+        snapshot = self._snapshot = _Snapshot(*facts, self._tables)  # type: ignore[call-arg]
         if snapshot.version > load_deltas()[-1].version:
             raise Busy("the database has a newer schema, so only upgraded nodes write the journal")
         missing = journal_tables.RECORDED - {table.name for table in snapshot.tables}

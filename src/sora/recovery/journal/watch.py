@@ -73,6 +73,17 @@ class WriterWatch(BackgroundWorker):
         self._fail_over = FailOver(fence, reactor)
         self._idle_sign_until = 0.0
         """When the last sign is outdated that this node has given as an idle writer; 0 once anything changes."""
+        self._sleep_until = 0.0
+        if keeper is not None:
+            keeper.on_sign_request = self._end_sleep
+
+    def choose_pause(self) -> float:
+        """The node that has claimed a period sleeps through it. The others stay ready to take its place."""
+        return max(self._sleep_until - self._clock.seconds(), self._interval)
+
+    def _end_sleep(self) -> None:
+        if self._sleep_until:
+            self.wake()
 
     def subscribe_to_feed(self) -> Callable[[], None]:
         """Hear of a new connection to the database, which may lead to another copy of it."""
@@ -86,6 +97,7 @@ class WriterWatch(BackgroundWorker):
 
     async def step(self) -> bool:
         """Run one round. The writer asks the object store only when its sign of life is due."""
+        self._sleep_until = 0.0
         record = await self._journal.read_record()
         await self._watch_lag(record)
         if not is_allowed(find_state(record), Activity.WRITE_JOURNAL):
@@ -114,6 +126,8 @@ class WriterWatch(BackgroundWorker):
         # Rounds are never quite on time.
         early = self._period - self._interval / 2
         idle_periods = await self._journal.claim_period(early, writes_journal=self._keeper is not None)
+        if idle_periods is not None and self._keeper is not None:
+            self._sleep_until = self._clock.seconds() + self._period
         if idle_periods is None or not (period := self._period * count_promised_periods(idle_periods)):
             return False
         # A successor would have given signs, so an idle writer need not list the segments too.
@@ -121,7 +135,7 @@ class WriterWatch(BackgroundWorker):
             self._idle_sign_until = self._clock.seconds() + period + self._interval
             return False
         self._idle_sign_until = 0.0
-        record = await self._fence.check()
+        record = await self._fence.check(record=record)
         self._report_state(record)
         if not is_allowed(find_state(record), Activity.WRITE_JOURNAL):
             return True

@@ -65,24 +65,27 @@ class JournalWriter:
             self._segment_reader.abort()
             self._segment_reader = None
 
-    async def write_segment(self, *, is_last: bool = False) -> None:
+    async def write_segment(self, *, is_last: bool = False, record: JournalRecord | None = None) -> SegmentName | None:
         """Store all that has changed as the next segment, which begins a timeline if one is needed.
 
         `is_last`: do not leave that to the holder of the lease, which may be a cancelled round of this process.
+        `record` is as for `JournalFence.check`. Returns None if nothing has changed.
         """
-        record = await self._fence.check()
+        record = await self._fence.check(record=record)
         if not is_allowed(find_state(record), Activity.WRITE_JOURNAL):
             raise NotTheWriter(explain_state(record) or "")
         async with hold_lease(self._store.leases, "journal", seconds=_LEASE_SECONDS, clock=self._reactor) as lease:
             if lease is None and not is_last:
                 raise Busy("another node is writing a segment")
-            await self._store_segment(await self._fence.list_stored_attempts(record))
+            return await self._store_segment(await self._fence.list_stored_attempts(record))
 
-    async def _store_segment(self, stored_attempts: list[str]) -> None:
+    async def _store_segment(self, stored_attempts: list[str]) -> SegmentName | None:
+        if self._segment_reader is not None and self._segment_reader.is_disconnected:
+            self.close()
         reader = self._segment_reader = self._segment_reader or await self._open_reader()
         try:
             if (read := await self._run(reader, reader.read_segment, stored_attempts)) is None:
-                return
+                return None
             name, entry = read
             if str(name.position) not in (await self._store.journal.read_record()).attempts:
                 raise DatabaseUnavailable("the journal has read from a database that is no longer the primary")
@@ -98,6 +101,7 @@ class JournalWriter:
             str(name.position), layout=entry.layout, weight=weight, is_start=name.after is None
         ):
             raise Busy("another node has begun a later segment")
+        return name
 
     async def _check_stored_segment(self, position: JournalPosition) -> JournalRecord:
         for pause in _LISTING_PAUSES:

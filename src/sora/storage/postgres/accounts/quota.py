@@ -28,7 +28,8 @@ SELECT o.storage_max, o.messages_max, o.mailboxes_max, u.storage, u.messages, u.
 _READ: Final = SqlStatement(_USAGE)
 _KINDS: Final = ("storage", "messages", "mailboxes")
 _SET_LIMITS: Final = SqlStatement("""
-WITH noted AS (INSERT INTO changed_quotas VALUES (%(account)s) ON CONFLICT DO NOTHING)
+WITH noted AS (
+    INSERT INTO changed_quotas VALUES (%(account)s) ON CONFLICT DO NOTHING RETURNING announce_job_work_queued())
 INSERT INTO quotas AS q (account_id, storage_max, messages_max, mailboxes_max, configured)
 SELECT id, %(storage)s, %(messages)s, %(mailboxes)s, %(others)s::text[] FROM accounts WHERE id = %(account)s
     ON CONFLICT (account_id) DO UPDATE
@@ -41,7 +42,8 @@ _OWN_LIMITS: Final = SqlStatement("""
 SELECT storage_max, messages_max, mailboxes_max, configured FROM quotas WHERE account_id = %(account)s
 """)
 _DELETE_LIMITS: Final = SqlStatement("""
-WITH noted AS (INSERT INTO changed_quotas VALUES (%(account)s) ON CONFLICT DO NOTHING)
+WITH noted AS (
+    INSERT INTO changed_quotas VALUES (%(account)s) ON CONFLICT DO NOTHING RETURNING announce_job_work_queued())
 DELETE FROM quotas WHERE account_id = %(account)s
 """)
 _DOMAIN: Final = SqlStatement("""
@@ -59,6 +61,7 @@ _SET_DOMAIN_LIMITS: Final = SqlStatement("""
 INSERT INTO domain_quotas (domain, storage_max, messages_max) VALUES (%(domain)s, %(storage)s, %(messages)s)
     ON CONFLICT (domain) DO UPDATE SET storage_max = excluded.storage_max, messages_max = excluded.messages_max,
                                        counted_at = NULL
+RETURNING announce_job_work_queued()
 """)
 _DELETE_DOMAIN_LIMITS: Final = SqlStatement("DELETE FROM domain_quotas WHERE domain = %(domain)s")
 _COUNT: Final = SqlStatement("SELECT count_domains(%(older)s)")

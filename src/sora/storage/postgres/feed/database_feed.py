@@ -4,7 +4,7 @@ The payload on the channel `sora` is `mailbox:modseq,mailbox:modseq`, or `mailbo
 one reader sees. When the connection is lost, each listener gets `FeedLost`, and again when LISTEN is in effect again.
 Changes in between were not announced, so listeners must query the store after the second `FeedLost`.
 
-Changes are also written to the node's change page. Each second the feed sends a query to the server, which sends the
+Changes are also written to the node's change page. The feed regularly sends a query to the server, which sends the
 notices that are still queued, for example because a process has died after its commit. PostgreSQL delivers all earlier
 notifications before its answer. The change page therefore counts as current for `CURRENT_TIME` seconds after a query
 that was answered, even if the connection has died unnoticed.
@@ -33,6 +33,8 @@ from sora.storage.postgres.schema.migrate import find_newest_version
 CHANNEL: Final = "sora"
 CURRENT_TIME: Final = 3.0
 """Seconds after an answered query for which the feed counts as current."""
+EMBEDDED_CURRENT_TIME: Final = 15.0
+"""The same for the embedded PostgreSQL: its socket cannot die unnoticed, and no other primary can take its place."""
 _BURST_GAP: Final = 0.01
 """Seconds between two notifications below which they are processed in groups."""
 _BURST_PAUSE: Final = 0.02
@@ -57,6 +59,7 @@ class PostgresFeed(FeedListeners):
         self._reactor = reactor
         self._change_page = change_page
         self._silence = settings.effective_silence_max
+        self._is_embedded = settings.socket_dir is not None
         self._current_until = 0.0
         self._next_question: Any = None
         self._opener = ConnectionOpener(settings, reactor)
@@ -119,7 +122,7 @@ class PostgresFeed(FeedListeners):
 
     def _check_servers(self) -> None:
         """Look for a new primary once per second, because this process may have no pool that does."""
-        if self._change_page is not None:
+        if self._change_page is not None and self._current_until - self._reactor.seconds() < CURRENT_TIME:
             self._ask_for_life_sign()
         if self._running:
             self._opener.primary_watch.probe_hosts()
@@ -137,7 +140,8 @@ class PostgresFeed(FeedListeners):
 
     def _handle_life_sign(self, rows: Rows, asked_at: float) -> None:
         if rows == [(False,)]:
-            self._set_current_until(asked_at + CURRENT_TIME)
+            is_alone = self._is_embedded and not self._opener.primary_watch.standby_requirement.needs_checks
+            self._set_current_until(asked_at + (EMBEDDED_CURRENT_TIME if is_alone else CURRENT_TIME))
 
     def _set_current_until(self, moment: float) -> None:
         """Set until when the feed counts as current, by the reactor's clock."""

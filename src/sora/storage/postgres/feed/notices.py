@@ -19,6 +19,7 @@ from sora.core.events import (
     DescriptionsChanged,
     EventScriptChanged,
     FeedEvent,
+    JobWorkQueued,
     MailboxChanged,
     MailboxFeedEvent,
     MailboxInvalidated,
@@ -47,6 +48,7 @@ class _NoticeCode(IntEnum):
     BACKEND_CHANGED = -5
     PUSH_SUBSCRIBED = -6
     PASSWORD_REVOKED = -7
+    JOB_WORK_QUEUED = -8
 
 
 def parse_notices(payload: str) -> list[list[int]]:
@@ -71,7 +73,7 @@ def decode_notice(feed_id: int, number: int, code: int | None = None) -> FeedEve
     if feed_id > 0:
         return _decode_mailbox_notice(MailboxId(feed_id), number, code)
     if feed_id == OUTGOING_QUEUE:
-        return OutgoingMailQueued()
+        return JobWorkQueued() if code == _NoticeCode.JOB_WORK_QUEUED else OutgoingMailQueued()
     if feed_id == EVERYONE_FEED_ID:
         return ManyAccountsChanged()
     return _decode_account_notice(AccountId(-feed_id), number, code)

@@ -34,7 +34,7 @@ WITH wanted AS (
      WHERE id = %(mailbox)s::bigint AND %(want)s::boolean
        AND NOT EXISTS (SELECT FROM text_indexes WHERE mailbox_id = %(mailbox)s::bigint)
        FOR KEY SHARE
-    ON CONFLICT DO NOTHING
+    ON CONFLICT DO NOTHING RETURNING announce_job_work_queued()
 ), used AS (
     UPDATE text_indexes SET used_at = now()
      WHERE mailbox_id = %(mailbox)s::bigint AND used_at < now() - interval '1 day'

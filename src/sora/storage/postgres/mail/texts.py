@@ -94,6 +94,7 @@ SELECT uid_octets(m.uid), boolsend(t.complete), convert_to(t.fields::text, 'UTF8
 _BODIES: Final = SqlStatement(f"SELECT {_BODY_REF} FROM bodies AS b WHERE b.id = ANY (%(ids)s::bigint[]) ORDER BY b.id")
 _REQUEST_CHECK: Final = SqlStatement(
     "UPDATE text_packs SET needs_check = true WHERE object_key = %(key)s AND NOT needs_check"
+    " RETURNING announce_job_work_queued()"
 )
 
 # ---------------------------------------------------------------- texts that wait for a pack
@@ -189,7 +190,7 @@ _REQUEST_COPIES: Final = SqlStatement(f"""
 INSERT INTO text_copies (body_id, account_id, queued_at)
 SELECT id, {_ACCOUNT}, '-infinity' FROM bodies
  WHERE id = ANY (%(ids)s::bigint[]) AND {_ACCOUNT} IS NOT NULL FOR NO KEY UPDATE SKIP LOCKED
-    ON CONFLICT DO NOTHING RETURNING set_config('synchronous_commit', 'off', true)
+    ON CONFLICT DO NOTHING RETURNING set_config('synchronous_commit', 'off', true), (SELECT announce_job_work_queued())
 """)
 # A row for each account and source.
 _DUE_COPIES: Final = SqlStatement(f"""
@@ -240,6 +241,7 @@ queued AS (
         SELECT id FROM bodies WHERE id = ANY (ARRAY(SELECT id FROM page))
            AND (attachments IS NULL OR attachments IN ({_FILES_IN_TEXT}, {FILES_WITHOUT_TEXT}))
          ORDER BY id FOR NO KEY UPDATE))
+    RETURNING (SELECT announce_job_work_queued())
 )
 SELECT max(id) FROM page
 """)

@@ -20,6 +20,7 @@ from sora.core.events import EVERYONE_FEED_ID
 from sora.core.ids import AccountId, PermanentId
 from sora.storage.interfaces.journal import JournalRecord
 from sora.storage.postgres.connection.statement import SqlStatement
+from sora.storage.postgres.maintenance.journal_backlog import READ_BACKLOG, JournalBacklog
 from sora.storage.postgres.schema.migrate import load_deltas
 from sora.storage.postgres.sql_store import SqlStore
 
@@ -354,9 +355,11 @@ class PostgresJournal(SqlStore):
         """Return whether rows have changed since the last segment."""
         return bool(await self._read_value(_HAS_NOTES, minor=with_minor))
 
-    async def has_staged_bodies(self) -> bool:
-        """Return whether bodies wait for their upload. A segment would contain them."""
-        return bool(await self._read_value("SELECT EXISTS (SELECT FROM staged_bodies)"))
+    async def read_backlog(self) -> JournalBacklog:
+        """Return what waits for the next segment."""
+        backlog = JournalBacklog(*(await self._database.fetch(READ_BACKLOG))[0])
+        self.highest_sign = max(self.highest_sign, backlog.last_sign)
+        return backlog
 
     @returns_deferred
     async def list_disabled_triggers(self) -> list[str]:

@@ -36,8 +36,13 @@ _FORMERLY_RECORDED: Final = ("linked_domains", "alias_domains")
 """Tables that only the journals of earlier schemas have."""
 LEFT_OUT_COLUMNS: Final = {"domain_quotas": "counted_at"}
 """Columns that a job changes regularly, so that an idle server would store segments."""
-_MINOR_COLUMNS: Final = {"secrets": "last_used"}
-"""Columns whose change starts no segment, but waits for the next one."""
+_MINOR_COLUMNS: Final = {
+    "secrets": ("last_used",),
+    "mailboxes": ("recent_from", "recent"),
+    "waiting_texts": ("account_id", "due_at"),
+    "domain_quotas": ("storage", "messages", "mailboxes"),
+}
+"""Columns whose change starts no segment, but waits for the next one. A restore does no harm if it lacks them."""
 DAILY_TABLES: Final = ("deliveries", "audit_events")
 """`keep_days` drops their old partitions, which fires no trigger. It writes a note named `expired TABLE` instead."""
 EVERYTHING: Final = "*"
@@ -170,10 +175,11 @@ class RecordedTable:
             f" SELECT '{self.name}', {noted_at}, {values} WHERE EXISTS (SELECT FROM {keys})"
         )
 
-    def insert_row_note(self, sides: Sequence[str]) -> str:
+    def insert_row_note(self, sides: Sequence[str], noted_at: str = "now()") -> str:
         """Return the statement that notes an integer key in a trigger for each row. `sides` are `old` and `new`."""
         values = ", ".join(f"ARRAY[{', '.join(f'{side}.{column}' for side in sides)}]" for column, _ in self.key)
-        return f"INSERT INTO journal_notes (relation, {', '.join(self.key_names)}) VALUES ('{self.name}', {values})"
+        columns = ", ".join(self.key_names)
+        return f"INSERT INTO journal_notes (relation, noted_at, {columns}) VALUES ('{self.name}', {noted_at}, {values})"
 
 
 def read_recorded_tables(rows: Iterable[Sequence[Any]]) -> list[RecordedTable]:
@@ -195,9 +201,24 @@ def list_columns(tables: Iterable[RecordedTable]) -> dict[str, list[str]]:
     return {table.name: [column for column, _ in table.columns] for table in tables}
 
 
+def _list_major_columns(table: RecordedTable, prefix: str = "") -> str:
+    minor = _MINOR_COLUMNS[table.name]
+    return ", ".join(prefix + quote_identifier(name) for name, _ in table.columns if name not in minor)
+
+
+def _make_row_statement(table: RecordedTable, event: str) -> str:
+    """Return the statement of a trigger for each row. Only a change of the first minor column compares all others."""
+    sides = _TRANSITIONS[event]
+    if event != "update" or table.name not in _MINOR_COLUMNS:
+        return table.insert_row_note(sides)
+    column, (old, new) = _MINOR_COLUMNS[table.name][0], (_list_major_columns(table, f"{side}.") for side in sides)
+    compared = table.insert_row_note(sides, f"CASE WHEN ({old}) IS DISTINCT FROM ({new}) THEN now() END")
+    return f"IF old.{column} = new.{column} THEN {table.insert_row_note(sides)}; ELSE {compared}; END IF"
+
+
 def _choose_note_time(table: RecordedTable) -> str:
-    """Return the SQL for `noted_at` after an update of a table with a minor column."""
-    others = ", ".join(quote_identifier(name) for name, _ in table.columns if name != _MINOR_COLUMNS[table.name])
+    """Return the SQL for `noted_at` after an update of a table with minor columns."""
+    others = _list_major_columns(table)
     return f"CASE WHEN EXISTS (SELECT {others} FROM new_rows EXCEPT SELECT {others} FROM old_rows) THEN now() END"
 
 
@@ -205,7 +226,7 @@ def _describe_triggers(table: RecordedTable) -> Iterator[tuple[str, str, str, st
     """Yield the name, the event, the further clauses and the statement of each trigger of a table."""
     for event, sides in _TRANSITIONS.items():
         if (table.name, event) in _BY_ROW:
-            yield event, event, "FOR EACH ROW", table.insert_row_note(sides)
+            yield event, event, "FOR EACH ROW", _make_row_statement(table, event)
             continue
         if (table.name, event) == ("messages", "update"):
             # Nearly all changes are of flags, and keep the key. A move notes the former keys itself, all at once.

@@ -10,6 +10,7 @@ from sora.core.events import (
     DescriptionsChanged,
     EventScriptChanged,
     FeedEvent,
+    JobWorkQueued,
     MailboxChanged,
     MailboxInvalidated,
     ManyAccountsChanged,
@@ -44,6 +45,7 @@ NOTICES = [
     ("announce_push_subscribed(3)", "4611686018427387907:0:-6", PushSubscribed(3)),
     ("announce_everyone()", "-4611686018427387904:0", ManyAccountsChanged()),
     ("announce_outgoing_mail_queued()", "0:0", OutgoingMailQueued()),
+    ("announce_job_work_queued()", "0:0:-8", JobWorkQueued()),
 ]
 
 

@@ -145,3 +145,7 @@ COMMENT ON FUNCTION announce_objects_changed IS 'Send `ObjectsChanged` after the
 CREATE OR REPLACE FUNCTION announce_outgoing_mail_queued() RETURNS void LANGUAGE sql AS
 $$ SELECT send_notice('0:0') $$;
 COMMENT ON FUNCTION announce_outgoing_mail_queued IS 'Send `OutgoingMailQueued` after the commit.';
+
+CREATE OR REPLACE FUNCTION announce_job_work_queued() RETURNS void LANGUAGE sql AS
+$$ SELECT announce_to(-8, 0, 0) $$;
+COMMENT ON FUNCTION announce_job_work_queued IS 'Send `JobWorkQueued` after the commit.';
