@@ -27,9 +27,10 @@ from bench.servers.sora import SoraServer
 
 _PAUSE = 0.5
 """Seconds between two operations: the deliveries of 8,640 people with 20 messages a day."""
-_QUIET_SECONDS = 25
+_QUIET_SECONDS = 16
 """Time for the later jobs, and for PostgreSQL to publish its counts."""
 _IDLE_SECONDS = 60
+_NEWSLETTER_OCTETS = 60_000
 _FAMILY_SIZE = 4
 _MEGABYTE = 1e6
 
@@ -39,8 +40,6 @@ Figures = dict[str, dict[str, float]]
 
 class GuidedSoraServer(SoraServer):
     """sora with quotas, a journal and a backup that follows it."""
-
-    uploader_settings = ""
 
     def __init__(self, directory: Path, workers: int | None, checkout: Path | None) -> None:
         super().__init__(directory, read_guide_settings(directory / "backup"), workers, checkout)
@@ -108,6 +107,19 @@ def _measure_idling(servers: Sequence[Server]) -> Figures:
     return {counter: {name: row[name] / seconds[name] for name in row} for counter, row in growth.items()}
 
 
+def _measure_lone_message(servers: Sequence[Server]) -> Figures:
+    """Return the cost of a minute in which a family gets one newsletter. A quiet minute precedes it."""
+    content, waits = make_message(2_000_000, _NEWSLETTER_OCTETS), {}
+    with _count_work(servers) as growth:
+        for server in servers:
+            began = time.monotonic()
+            _deliver_message(server, content, [1])
+            waits[server.name] = 1_000 * (time.monotonic() - began)
+        time.sleep(_IDLE_SECONDS)
+    del growth["seconds"]
+    return growth | {"ms until its answer": waits}
+
+
 def _measure_cold(servers: Sequence[Server], operation: Callable[[Server, int], None], idling: Figures) -> Figures:
     """Return the growth of each counter for one operation. The family goes first, and lets the programs warm up."""
     for server in servers:
@@ -160,9 +172,10 @@ def _measure_disk(server: Server) -> dict[str, float]:
 
 
 def _measure_everything(servers: Sequence[Server]) -> Figures:
-    time.sleep(_IDLE_SECONDS)
+    time.sleep(2 * _QUIET_SECONDS)
     idling = _measure_idling(servers)
     figures = {f"idle, {counter} a second": row for counter, row in idling.items()}
+    figures |= {f"a minute with one message, {name}": row for name, row in _measure_lone_message(servers).items()}
     for server in servers:
         memory = sum(sum(server.processes.read_memory(field).values()) for field in ("Pss_Anon", "Pss_Shmem"))
         for row, value in ({"idle, MB of memory": memory / _MEGABYTE} | _measure_disk(server)).items():

@@ -18,7 +18,7 @@ from bench.servers.server import Server, WorkloadSkipped, make_address
 
 _CPU_CHECK_INTERVAL = 0.25
 _QUIET_CPU_MAX = 0.03
-"""The share of one processor that a server without work may use. An idle sora uses half of it."""
+"""The share of one processor that a server without work may use. An idle sora uses far less."""
 _BACKGROUND_WORK_TIMEOUT = 60.0
 """Seconds after which a measurement begins even if a server still works."""
 _PREPARATION_TIMEOUT = 600.0
@@ -57,7 +57,7 @@ class BenchmarkSizes:
 
 
 def wait_for_background_work(servers: Sequence[Server]) -> list[dict[str, float]]:
-    """Wait until the servers have no background work left; return the CPU time that each has used for it."""
+    """Wait until the servers have no background work left; return the CPU time that each has used meanwhile."""
     deadline = time.monotonic() + _BACKGROUND_WORK_TIMEOUT
     initial = [server.processes.read_cpu() for server in servers]
     readings = [[cpu] for cpu in initial]  # of the last `quiet_seconds` of each server, oldest first
@@ -72,7 +72,7 @@ def wait_for_background_work(servers: Sequence[Server]) -> list[dict[str, float]
                 del recent[: -checks - 1]
                 if sum(subtract_cpu(recent[-1], recent[0]).values()) < _QUIET_CPU_MAX * checks * _CPU_CHECK_INTERVAL:
                     working.remove(index)
-    return [subtract_cpu(recent[0], before) for before, recent in zip(initial, readings, strict=True)]
+    return [subtract_cpu(recent[-1], before) for before, recent in zip(initial, readings, strict=True)]
 
 
 def _read_own_cpu() -> float:

@@ -13,6 +13,10 @@ _DATE_COUNT = 50_000
 """The number of different dates. Later messages use them again."""
 FIRST_DATE = datetime(2024, 1, 1, 8, 0, tzinfo=UTC)
 DATE_INTERVAL = timedelta(minutes=17)
+PDF_INTERVAL = 19
+"""One of so many attachments is a PDF. The number is prime, so that users who take turns all get some."""
+_PDF_OCTETS = 1_700
+"""The size of a PDF without its picture."""
 _THREAD_SIZE = 8
 """Messages in a thread. Each except the first replies to the one before it."""
 
@@ -34,9 +38,32 @@ def _make_text(number: int, octets: int) -> str:
     return "\r\n".join(lines)
 
 
+def _make_pdf(number: int, pixels: bytes) -> bytes:
+    """Return a PDF with a page of text and a grey picture."""
+    lines = "".join(f"({line}) '" for line in _make_text(number, 1_000).splitlines())
+    page = f"BT /F 10 Tf 12 TL 50 780 Td {lines} ET 400 0 0 40 50 100 cm /P Do".encode()
+    stream = b"/Length %d>>\nstream\n%b\nendstream"
+    objects = (
+        b"<</Type/Catalog/Pages 2 0 R>>",
+        b"<</Type/Pages/Kids[3 0 R]/Count 1>>",
+        b"<</Type/Page/Parent 2 0 R/MediaBox[0 0 595 842]/Contents 4 0 R"
+        b"/Resources<</Font<</F 5 0 R>>/XObject<</P 6 0 R>>>>>>",
+        b"<<" + stream % (len(page), page),
+        b"<</Type/Font/Subtype/Type1/BaseFont/Helvetica>>",
+        b"<</Subtype/Image/ColorSpace/DeviceGray/BitsPerComponent 8/Width 100/Height %d" % (len(pixels) // 100)
+        + stream % (len(pixels), pixels),
+    )
+    document, table = b"%PDF-1.4\n", b"xref\n0 7\n0000000000 65535 f \n"
+    for index, content in enumerate(objects, 1):
+        table += b"%010d 00000 n \n" % len(document)
+        document += b"%d 0 obj\n%b\nendobj\n" % (index, content)
+    return b"%b%btrailer\n<</Size 7/Root 1 0 R>>\nstartxref\n%d\n%%%%EOF\n" % (document, table, len(document))
+
+
 def _make_attachment(number: int, octets: int) -> str:
-    """Return random octets in base64, which do not compress."""
-    content = Random(number).randbytes(octets * 3 // 4)  # noqa: S311  messages must be reproducible
+    """Return a PDF or a photograph in base64. Their pixels are random, and do not compress."""
+    pixels = Random(number).randbytes(octets * 3 // 4)  # noqa: S311  messages must be reproducible
+    content = b"\xff\xd8\xff\xe0" + pixels if number % PDF_INTERVAL else _make_pdf(number, pixels[_PDF_OCTETS:])
     return base64.encodebytes(content).replace(b"\n", b"\r\n").decode("ascii").rstrip("\r\n")
 
 
@@ -66,6 +93,7 @@ def _make_text_body(number: int, octets: int) -> list[str]:
 
 def _make_multipart_body(number: int, octets: int) -> list[str]:
     outer, inner = f"outer{number}", f"inner{number}"
+    kind, name = ("image/jpeg", "photo.jpg") if number % PDF_INTERVAL else ("application/pdf", "paper.pdf")
     return [
         f'Content-Type: multipart/mixed; boundary="{outer}"',
         "",
@@ -82,8 +110,8 @@ def _make_multipart_body(number: int, octets: int) -> list[str]:
         f"<html><body><p>{_make_text(number, 2500)}</p></body></html>",
         f"--{inner}--",
         f"--{outer}",
-        f'Content-Type: application/pdf; name="paper{number}.pdf"',
-        f'Content-Disposition: attachment; filename="paper{number}.pdf"',
+        f'Content-Type: {kind}; name="{number}-{name}"',
+        f'Content-Disposition: attachment; filename="{number}-{name}"',
         "Content-Transfer-Encoding: base64",
         "",
         _make_attachment(number, octets - 4500),

@@ -26,6 +26,8 @@ def measure_workloads(
     """Return the rounds of each workload on each server. Ctrl-C ends the measurement with the results so far."""
     driver = LoadDriver()
     results: dict[str, WorkloadRounds] = {}
+    # Each round ends with such a wait too.
+    wait_for_background_work([server for server in servers if server.is_running])
     for name in names:
         results[name] = {}
         start = time.monotonic()
@@ -56,7 +58,6 @@ def _measure_workload(
     ]
     for _ in range(min(round_count, workload.round_count_max)):
         for server in tuple(remaining):
-            wait_for_background_work([each for each in servers if each.is_running])
             _wait_for_quiet_machine()
             figures = _measure_round(name, server, sizes, driver)
             if figures is None:

@@ -1,11 +1,13 @@
 """Scripts for LMTP, IMAP and POP3 clients, as steps of the load driver."""
 
 import itertools
+from random import Random
 
 from bench.driver import ClientScript, Step
 from bench.servers.server import PASSWORD
 
 SENDER = "sender@example.net"
+_LISTED_ITEMS = "(UID FLAGS INTERNALDATE RFC822.SIZE ENVELOPE BODYSTRUCTURE)"
 _tags = itertools.count(1)
 
 
@@ -57,9 +59,13 @@ def make_append(mailbox: str, *messages: bytes) -> Step:
     return make_command(b"APPEND " + mailbox.encode() + literals)
 
 
-def make_phone_session(user: str, newest: int) -> ClientScript:
-    """Return the IMAP session of a phone that wakes up; `newest` is the number of its inbox's last message."""
-    first_flags, first_envelope = max(1, newest - 49), max(1, newest - 19)
+def make_phone_session(user: str, newest: int, chance: Random) -> ClientScript:
+    """Return the IMAP session of a phone that wakes up, shows a random page, and reads and marks a random message.
+
+    `newest` is the number of its inbox's last message.
+    """
+    first_flags, first_envelope = max(1, newest - 49), chance.randint(1, newest - 19)
+    opened, change = chance.randint(1, newest), chance.choice("+-")
     mailboxes = ("INBOX", "Drafts", "Sent", "Trash")
     return [
         *make_login(user),
@@ -67,9 +73,9 @@ def make_phone_session(user: str, newest: int) -> ClientScript:
         *(make_command(f"STATUS {mailbox} (MESSAGES UNSEEN UIDNEXT)") for mailbox in mailboxes),
         make_command("SELECT INBOX"),
         make_command(f"FETCH {first_flags}:* (UID FLAGS)"),
-        make_command(f"FETCH {first_envelope}:* (UID FLAGS INTERNALDATE RFC822.SIZE ENVELOPE BODYSTRUCTURE)"),
-        make_command(f"FETCH {newest} BODY.PEEK[]"),
-        make_command(f"STORE {newest} +FLAGS.SILENT (\\Seen)"),
+        make_command(f"FETCH {first_envelope}:{first_envelope + 19} {_LISTED_ITEMS}"),
+        make_command(f"FETCH {opened} BODY.PEEK[]"),
+        make_command(f"STORE {opened} {change}FLAGS.SILENT (\\Seen)"),
         make_command("LOGOUT"),
     ]
 

@@ -145,7 +145,7 @@ class SoakLoad:
 
     def _make_phone_sessions(self) -> Iterator[ClientScript]:
         while True:
-            yield make_phone_session(make_address(self._random.choice(_USERS)), _MAILBOX_SIZE // 2)
+            yield make_phone_session(make_address(self._random.choice(_USERS)), _MAILBOX_SIZE // 2, self._random)
 
     def _make_flag_changes(self) -> Iterator[ClientScript]:
         for sign in itertools.cycle("+-"):

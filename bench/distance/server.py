@@ -53,7 +53,7 @@ class DistantSora(SoraServer):
     def use_default_settings(self) -> None:
         """Restart the server if it still has the settings that make old mail quickly."""
         if self._settings != self._common_settings:
-            self._settings, self.uploader_settings = self._common_settings, ""
+            self._settings = self._common_settings
             self.restart()
 
     def deliver(self, user: int, messages: Iterable[bytes]) -> None:

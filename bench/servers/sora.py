@@ -34,8 +34,6 @@ state = "{state}"
 [auth]
 bcrypt_cost = 10
 {auth}
-[uploader]
-{uploader}
 [tls]
 cert_file = "{certificate}"
 key_file = "{key}"
@@ -64,8 +62,7 @@ class SoraServer(Server):
     default_group = "python"
     jmap_path = "/jmap/api"
     auth_settings = ""
-    uploader_settings = 'wake_interval = "1s"'
-    quiet_seconds = 1.75  # more than the uploader's wake_interval
+    quiet_seconds = 5.5  # more than the interval of the jobs
 
     def __init__(
         self, directory: Path, settings: str = "", workers: int | None = None, checkout: Path | None = None
@@ -123,7 +120,6 @@ class SoraServer(Server):
             workers="" if self._workers is None else f"workers = {self._workers}",
             state=self.state,
             auth=self.auth_settings,
-            uploader=self.uploader_settings,
             certificate=self._certificate,
             key=self._key,
             host=HOST,

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable, Sequence
+from random import Random
 
 from bench.driver import ClientScript, ConnectionScripts
 from bench.measurement import Measurement
@@ -14,6 +15,7 @@ _COPIED_COUNT = 1_000
 _FIRST_SESSION_COUNT = 8
 """Sessions of each user that are not measured: each worker of sora remembers by itself which passwords it verified."""
 _SESSION_COUNT_MAX = 20_000
+_chance = Random(1)  # noqa: S311  no secret
 
 
 def _measure_sessions(
@@ -54,7 +56,7 @@ def synchronize_phones(measurement: Measurement) -> None:
         measurement,
         measurement.server.imap,
         PHONE_USERS,
-        lambda user: make_phone_session(make_address(user), _PHONE_INBOX_SIZE),
+        lambda user: make_phone_session(make_address(user), _PHONE_INBOX_SIZE, _chance),
     )
 
 
@@ -71,7 +73,10 @@ def synchronize_large_inbox(measurement: Measurement, *, message_count: int, con
             measurement.server.prepared.add(f"copies of {user}")
     measurement.close_connections()
     _measure_sessions(
-        measurement, measurement.server.imap, users, lambda user: make_phone_session(make_address(user), message_count)
+        measurement,
+        measurement.server.imap,
+        users,
+        lambda user: make_phone_session(make_address(user), message_count, _chance),
     )
 
 

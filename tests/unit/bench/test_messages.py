@@ -1,7 +1,10 @@
 """The messages that the benchmark sends."""
 
-from bench.messages import make_message
+import pypdfium2
+from bench.messages import PDF_INTERVAL, make_message
 from twisted.trial import unittest
+
+from sora.mime.attached_files import list_files
 
 
 class MakeMessageTests(unittest.SynchronousTestCase):
@@ -19,3 +22,10 @@ class MakeMessageTests(unittest.SynchronousTestCase):
         for line in make_message(5, 30720).split(b"\r\n"):
             self.assertLess(len(line), 998)
             self.assertNotEqual(line[:1], b".")
+
+    def test_attachments_are_photographs_or_pdfs_with_readable_text(self) -> None:
+        self.assertEqual(list_files(make_message(PDF_INTERVAL + 1, 30720)), [])
+        (file,) = list_files(make_message(PDF_INTERVAL, 30720))
+        document = pypdfium2.PdfDocument(file.data)
+        self.addCleanup(document.close)
+        self.assertIn("invoice", document[0].get_textpage().get_text_bounded())
