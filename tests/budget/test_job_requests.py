@@ -7,12 +7,13 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred, succeed
 from twisted.trial import unittest
 
-from sora.config.storage import BURST_CHANGES, Uploader
+from sora import aio
+from sora.config.storage import UploaderSection
 from sora.core.ids import MailboxId
 from sora.jobs import text_pack_access, text_packing
 from sora.jobs.packing import PACK_BODIES, BodyPacker
 from sora.jobs.text_packing import TextPacker
-from sora.jobs.upload import Uploader
+from sora.jobs.upload import BURST_CHANGES, Uploader
 from sora.storage.packing import PackingObjectStore
 from tests.contract.mail import new_message
 from tests.integration.postgres.text_pack_case import PackJobCase, make_numbered_mail
@@ -79,6 +80,13 @@ class SteadyUploadTests(unittest.SynchronousTestCase):
             self.clock.pump([0.1] * 3)
             self.successResultOf(uploading)
             self.assertEqual(self.count_staged_and_puts(), expected)
+
+    def test_segment_does_not_wait_until_the_texts_of_a_pack_are_cached(self) -> None:
+        self.uploader._cache_texts = lambda _: self.fail("the texts are parsed first")
+        self.deliver(4, pause=0)
+        uploading = aio.start(self.uploader.upload_before_segment(1, 600.0))
+        self.clock.pump([0.1] * 3)
+        self.successResultOf(uploading)
 
     def test_segment_does_not_wait_longer_than_its_limit_for_an_upload_that_hangs(self) -> None:
         self.patch(self.bucket, "put", lambda *_: Deferred())
@@ -170,7 +178,7 @@ class TextPackRequestTests(PackJobCase):
         self.patch(text_packing, "_REPORT_INTERVAL", 0.0)
         job, counts = self.make_job(delay=3_600), []
         self.patch(self.store.texts, "count_waiting", lambda: succeed(counts.append(None) or 0))
-        self.assertEqual(([await job.step() for _ in range(3)], len(counts)), ([True, False, False], 1))
+        self.assertEqual(([await job.step() for _ in range(3)], len(counts)), ([False] * 3, 1))
 
     async def test_bodies_that_wait_for_their_upload_are_no_work(self) -> None:
         await self.add(self.inbox, make_numbered_mail(2), packed=True)

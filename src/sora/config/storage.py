@@ -369,7 +369,9 @@ class UploaderSection:
     concurrency: int = setting(integer(1, 1_000), 24, "Leave some of s3.max_connections for reading.")
     memory: int = setting(in_range(SIZE, 1_048_576), 8_388_608, "Maximum size of all bodies that are being uploaded.")
     wake_delay: float = setting(
-        in_range(DURATION, 0), 0.5, "Uploads begin when no mail has arrived for this long, so that they can be grouped."
+        in_range(DURATION, 0),
+        0.5,
+        "Uploads begin when no mail has arrived for this long. Steady mail waits for the journal's next round.",
     )
     wake_interval: float = setting(
         in_range(DURATION, 0.1), 10.0, "How often to look for bodies while mail arrives continuously."

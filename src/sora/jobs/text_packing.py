@@ -31,6 +31,7 @@ from sora.storage.held_lease import hold_lease
 from sora.storage.interfaces.leases import LeaseStore
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.interfaces.texts import (
+    RECENT_BODIES_MAX,
     NewPackMember,
     TextPack,
     TextStore,
@@ -115,7 +116,10 @@ class TextPacker(BackgroundWorker):
         if is_due or work.recent:
             self._count_at = 0.0
         await self._report_progress(is_finished=not work.has_due_texts)
-        if work.has_arrivals or (has_worked and work.recent):
+        if work.has_arrivals:
+            # The next round caches their texts.
+            self.announce_work()
+        if has_worked and work.recent:
             # Other work can last for days, so recent mail does not wait for its end. Some of it may be packed now.
             work = await self._texts.find_work(garbage_age=self._delay, after=self._recent_position)
         if not (work.recent and self._reader.has_cache):
@@ -125,7 +129,7 @@ class TextPacker(BackgroundWorker):
         for portion in split_sizes([ref.size for ref in work.recent], PACK_OCTETS_MAX):
             await self._reader.read_unpacked(work.recent[portion], keep=True)
         self._recent_position = work.recent_position
-        return True
+        return has_worked or len(work.recent) == RECENT_BODIES_MAX
 
     async def _work_alone(self, work: TextWork) -> bool:
         """Do due work unless another process does; return whether anything was done."""

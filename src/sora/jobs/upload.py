@@ -110,6 +110,8 @@ class Uploader(BackgroundWorker):
         """Announcements since the last claim."""
         self._is_queue_empty = False
         """Whether the last round has seen that no body is staged, not even one that is not due."""
+        self._is_urgent = False
+        """Whether a segment waits for the uploads, or soon will. The texts of a pack are then cached afterwards."""
         self._finished: aio.SharedResult[None] = aio.SharedResult()
 
     # ------------------------------------------------------------ when
@@ -127,7 +129,7 @@ class Uploader(BackgroundWorker):
             return
         if new_octets >= _PUT_OCTETS:
             self._small_claimed_at = -math.inf
-        finished = self._finished.wait()
+        finished, self._is_urgent = self._finished.wait(), True
         self.wake()
         with contextlib.suppress(TimeoutError):
             await aio.timeout(finished, limit, self._clock, TimeoutError)
@@ -138,6 +140,7 @@ class Uploader(BackgroundWorker):
         now = self._clock.seconds()
         self._change_count += 1
         if self.precedes_segments and self._change_count == BURST_CHANGES:
+            self._is_urgent = True
             self.wake_at(now + _BURST_DELAY)
         if self.precedes_segments and self._change_count < BURST_CHANGES and now < self._claimed_at + _STEADY_TIME:
             return
@@ -202,6 +205,7 @@ class Uploader(BackgroundWorker):
     def _report_if_finished(self) -> None:
         if not (self._running_uploads or self._uploaded or self._has_more or self._has_more_work):
             finished, self._finished = self._finished, aio.SharedResult()
+            self._is_urgent = False
             finished.fire(None)
 
     async def _release_failed_uploads(self) -> None:
@@ -243,7 +247,8 @@ class Uploader(BackgroundWorker):
             self._claimed_at = self._clock.seconds()
         if any(len(upload.data) <= PACKED_MAX for upload in uploads):
             self._small_claimed_at = self._clock.seconds()
-        if self._cache_texts is not None and 0 < len(uploads) <= _CACHED_FIRST_MAX:
+        cached_max = PACK_MIN - 1 if self._is_urgent else _CACHED_FIRST_MAX
+        if self._cache_texts is not None and 0 < len(uploads) <= cached_max:
             caching = aio.start(self._cache_texts([upload.ref for upload in uploads]))
             with contextlib.suppress(Temporary):
                 await aio.timeout(caching, _CACHING_TIME_MAX, self._clock, lambda: Busy("parsing takes too long"))

@@ -22,7 +22,7 @@ from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import new_message
 from tests.integration.database import server
 from tests.integration.postgres.flag_case import FlagTests
-from tests.notices import wait_for_notices
+from tests.support.notices import wait_for_notices
 
 
 class PostponedNoticeTests(FlagTests):

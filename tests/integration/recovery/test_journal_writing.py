@@ -374,13 +374,14 @@ class JobTests(JournalCase):
         keeper = keeper_module.JournalKeeper(self.store, self.open_writer(), reactor=reactor, interval=50, keep=86_400)
         await keeper.step()
         self.patch(keeper_module, "aio", mock.Mock(wraps=aio, sleep=lambda _, seconds: succeed(pauses.append(seconds))))
+        keeper.running, keeper._interval = True, 500.0
         await self.deliver("staged")
         self.sql("UPDATE journal_notes SET noted_at = now() - interval '20 s'")
         await keeper.step()
         self.sql("DELETE FROM staged_bodies")
         await keeper.step()
         [pause] = pauses
-        self.assertLessEqual(pause, 30)
+        self.assertLessEqual(pause, 480)
         self.assertFalse(await self.store.journal.has_notes())
 
     @long_test

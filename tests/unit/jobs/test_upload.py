@@ -14,6 +14,7 @@ from sora.core.events import MailboxChanged
 from sora.core.ids import MailboxId, ModSeq
 from sora.jobs.packing import PACK_ATTEMPTS, PACK_BODIES, PACKED_MAX
 from sora.jobs.upload import Uploader
+from sora.jobs.worker import SLEEP_TIME
 from sora.observe import metrics
 from sora.observe.meters import read_value
 from sora.storage.interfaces.model import BodyRef
@@ -158,7 +159,7 @@ class UploaderTests(unittest.SynchronousTestCase):
     def test_uploader_finds_new_bodies_by_polling_if_no_notification_arrives(self) -> None:
         self.uploader.startService()
         self.bodies.stage(1, b"one")
-        self.clock.advance(10)
+        self.clock.advance(SLEEP_TIME)
         self.assertIn("key/1", self.objects.in_flight)
 
     def test_uploader_measures_its_backlog_only_at_intervals(self) -> None:

@@ -35,15 +35,15 @@ class JournalFence:
     """False if the operator vouches for the database whenever the object store cannot."""
 
     async def check(
-        self, *, stored: JournalPosition | None = None, record: JournalRecord | None = None
+        self, *, stored: JournalPosition | None = None, earlier: JournalRecord | None = None
     ) -> JournalRecord:
         """Compare the database with the journal, record the result, and return the record.
 
         `stored` is a segment that the caller has just stored. If it is not listed, the object store is unavailable.
-        `record` is one that the caller has just read. The comparison reads it again after the listing.
+        `earlier` is a record that the caller has just read. The comparison reads it again after the listing.
         """
         journal = self.store.journal
-        record = record or await journal.read_record()
+        record = earlier or await journal.read_record()
         if record.is_rehearsal or record.is_unfinished:
             return record
         try:

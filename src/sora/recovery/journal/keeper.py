@@ -33,6 +33,8 @@ INTERVAL_MAX: Final = 5.0
 ROUNDS_IN_PERIOD: Final = 4
 """A busy writer gives a sign of life in every fourth round."""
 _BASE_AGE_MIN: Final = 3_600.0
+_IDLE_ROUNDS_MAX: Final = 100
+"""Without changes, the question whether a base is due is put off by so many rounds."""
 _BASE_LEASE_SECONDS: Final = 20.0
 _NOTES_SIZE_MAX: Final = 4_194_304
 _STOP_TIME_MAX: Final = 3.0
@@ -62,6 +64,8 @@ class JournalKeeper(BackgroundWorker):
         """Called after a segment or a base was stored, also by another node."""
         self.on_sign_request: Callable[[], None] = lambda: None
         """Called while a sign of life is wanted at once, as after the stop of another node."""
+        self.is_idle = False
+        """Whether the last round has found that the journal has everything."""
         self._uploader = uploader
         if uploader is not None:
             uploader.precedes_segments = True
@@ -87,12 +91,13 @@ class JournalKeeper(BackgroundWorker):
     async def step(self) -> bool:
         """Store what is due. The first round also finds out whether a migration needs a new timeline."""
         journal, self._began_at = self._store.journal, self._clock.seconds()
+        self.is_idle = False
         backlog = await journal.read_backlog()
         self._report_position(backlog.position)
         if backlog.is_sign_requested:
             self.on_sign_request()
-        has_work = backlog.has_notes or backlog.lacks_base or not self._has_written
-        if not has_work and self._clock.seconds() < self._next_base_check:
+        self.is_idle = self._has_written and not (backlog.has_notes or backlog.lacks_base)
+        if self.is_idle and self._clock.seconds() < self._next_base_check + self._interval * _IDLE_ROUNDS_MAX:
             return False
         if self._has_written:
             await self._wait_for_new_mail(backlog)

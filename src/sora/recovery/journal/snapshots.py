@@ -63,11 +63,10 @@ SELECT extract(epoch FROM now())::float8, (SELECT max(version) FROM schema_versi
        (SELECT value FROM keys WHERE name = 'scram salts'), coalesce((SELECT name FROM own_cell), ''),
        position, timeline, layout, coalesce(weight, 0), coalesce(cardinality(attempts) > 0, false),
        ARRAY(SELECT DISTINCT relation FROM journal_notes), coalesce(moment, 0),
-       extract(epoch FROM {TIME_WITHOUT_LEAP})::float8, {_CATALOG_MARK}
+       extract(epoch FROM {TIME_WITHOUT_LEAP})::float8,
+       (SELECT coalesce(json_object_agg(sequencename, last_value), '{{}}') FROM pg_sequences
+         WHERE schemaname = current_schema() AND last_value IS NOT NULL), {_CATALOG_MARK}
   FROM (SELECT) AS one LEFT JOIN journal_position ON true
-"""
-_SEQUENCES: Final = """
-SELECT sequencename::text, last_value FROM pg_sequences WHERE schemaname = current_schema() AND last_value IS NOT NULL
 """
 _DESCRIBE_NOTES: Final = f"""
 SELECT ARRAY(SELECT DISTINCT {TRANSACTION_NAME} FROM journal_notes WHERE noted_at IS NOT NULL ORDER BY 1 LIMIT %s),
@@ -103,6 +102,7 @@ class _Snapshot:
     noted: list[str]
     last_moment: float
     time_without_leap: float
+    sequences: dict[str, int]
     tables: list[RecordedTable]
 
     @property
@@ -297,8 +297,7 @@ class SnapshotReader:
         )
         sink.copy_rows(cursor, BlockKind.SEALED, table.name, query)
 
-    def _finish_entry(self, cursor: Any, sink: _BlockSink, key: str, **fields: Any) -> ReadEntry:
-        cursor.execute(_SEQUENCES)
+    def _finish_entry(self, sink: _BlockSink, key: str, **fields: Any) -> ReadEntry:
         snapshot = self._snapshot
         header = JournalHeader(
             key=key,
@@ -306,7 +305,7 @@ class SnapshotReader:
             cell=snapshot.cell,
             version=snapshot.version,
             secret_key=name_key(snapshot.secret_key),
-            sequences=dict(cursor.fetchall()),
+            sequences=snapshot.sequences,
             clock=snapshot.now,
             parts=sink.parts,
             **fields,
@@ -336,7 +335,7 @@ class SnapshotReader:
             name = SegmentName(position, after, moment)
             sink = self._sink = _BlockSink(position.number, snapshot.secret_key, self._store_part)
             fields = {} if after is None else self._copy_noted_rows(cursor, sink)
-            return name, self._finish_entry(cursor, sink, name.key, **fields)
+            return name, self._finish_entry(sink, name.key, **fields)
 
     def _copy_noted_rows(self, cursor: Any, sink: _BlockSink) -> dict[str, Any]:
         """Add the noted keys and their rows, and return the fields of the header that describe them."""
@@ -398,7 +397,7 @@ class SnapshotReader:
                 "timeline": self._snapshot.timeline or "",
                 "known": known,
             }
-            return self._finish_entry(cursor, sink, name.key, **fields)
+            return self._finish_entry(sink, name.key, **fields)
 
 
 def shrink_notes(settings: DatabaseSettings) -> None:

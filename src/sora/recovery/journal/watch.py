@@ -135,7 +135,7 @@ class WriterWatch(BackgroundWorker):
             self._idle_sign_until = self._clock.seconds() + period + self._interval
             return False
         self._idle_sign_until = 0.0
-        record = await self._fence.check(record=record)
+        record = await self._fence.check(earlier=record)
         self._report_state(record)
         if not is_allowed(find_state(record), Activity.WRITE_JOURNAL):
             return True
@@ -150,7 +150,8 @@ class WriterWatch(BackgroundWorker):
 
     async def _watch_lag(self, record: JournalRecord) -> None:
         is_written = (self._keeper is not None or record.is_attended) and not record.is_rehearsal
-        lag = await self._journal.measure_lag()
+        is_idle = self._keeper is not None and self._keeper.running and self._keeper.is_idle
+        lag = 0.0 if is_idle else await self._journal.measure_lag()
         if lag:
             self._idle_sign_until = 0.0
         metrics.JOURNAL_LAG.set(lag if is_written else 0)

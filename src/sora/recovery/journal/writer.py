@@ -69,9 +69,9 @@ class JournalWriter:
         """Store all that has changed as the next segment, which begins a timeline if one is needed.
 
         `is_last`: do not leave that to the holder of the lease, which may be a cancelled round of this process.
-        `record` is as for `JournalFence.check`. Returns None if nothing has changed.
+        `record` is one that the caller has just read. Returns None if nothing has changed.
         """
-        record = await self._fence.check(record=record)
+        record = await self._fence.check(earlier=record)
         if not is_allowed(find_state(record), Activity.WRITE_JOURNAL):
             raise NotTheWriter(explain_state(record) or "")
         async with hold_lease(self._store.leases, "journal", seconds=_LEASE_SECONDS, clock=self._reactor) as lease:
@@ -87,13 +87,14 @@ class JournalWriter:
             if (read := await self._run(reader, reader.read_segment, stored_attempts)) is None:
                 return None
             name, entry = read
-            if str(name.position) not in (await self._store.journal.read_record()).attempts:
+            record = await self._store.journal.read_record()
+            if str(name.position) not in record.attempts:
                 raise DatabaseUnavailable("the journal has read from a database that is no longer the primary")
         except BaseException:
             self.close()
             raise
         await self._store_entry(name.key, entry)
-        if (record := await self._check_stored_segment(name.position)).hold is not None:
+        if (record := await self._check_stored_segment(name.position, record)).hold is not None:
             await self._objects.delete([name.key])
             raise NotTheWriter(record.hold)
         weight = max(entry.size, _SEGMENT_WEIGHT_MIN)
@@ -103,10 +104,10 @@ class JournalWriter:
             raise Busy("another node has begun a later segment")
         return name
 
-    async def _check_stored_segment(self, position: JournalPosition) -> JournalRecord:
+    async def _check_stored_segment(self, position: JournalPosition, record: JournalRecord) -> JournalRecord:
         for pause in _LISTING_PAUSES:
             with suppress(SegmentNotListed):
-                return await self._fence.check(stored=position)
+                return await self._fence.check(stored=position, earlier=record)
             await aio.sleep(self._reactor, pause)
         return await self._fence.check(stored=position)
 

@@ -5,7 +5,7 @@ readers parse the body.
 """
 
 from collections.abc import Callable, Collection, Sequence
-from typing import TYPE_CHECKING, Generic, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, Generic, NamedTuple, Protocol, TypeVar
 
 import attrs
 
@@ -19,6 +19,9 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
 T = TypeVar("T")
+
+RECENT_BODIES_MAX: Final = 128
+"""Bodies in `TextWork.recent`."""
 
 
 class BodySummary(NamedTuple):

@@ -25,6 +25,7 @@ from sora.core.errors import SoraError
 from sora.core.ids import AccountId, BodyId, MailboxId
 from sora.storage.interfaces.model import BodyRef
 from sora.storage.interfaces.texts import (
+    RECENT_BODIES_MAX,
     NewPackMember,
     StoredTexts,
     TextGroup,
@@ -46,7 +47,6 @@ T = TypeVar("T")
 
 _STEP: Final = 2_000
 """Bodies that one statement queues or assigns to accounts."""
-_RECENT_STEP: Final = 128
 _DUE_STEP: Final = 256
 """Due bodies among which accounts are chosen."""
 _PUT_WITHIN: Final = 86_400.0
@@ -116,7 +116,7 @@ SELECT EXISTS (SELECT FROM (SELECT body_id FROM waiting_texts WHERE account_id I
        SELECT body_id, due_at FROM waiting_texts
         WHERE account_id IS NOT NULL AND due_at > now() AND NOT has_failed
           AND (due_at, body_id) > (%(due_at)s::timestamptz, %(body)s::bigint)
-        ORDER BY due_at, body_id LIMIT {_RECENT_STEP}) AS w ON true
+        ORDER BY due_at, body_id LIMIT {RECENT_BODIES_MAX}) AS w ON true
   LEFT JOIN LATERAL (SELECT * FROM bodies WHERE id = w.body_id OFFSET 0) AS b ON true
  ORDER BY w.due_at, w.body_id
 """)
