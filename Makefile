@@ -85,13 +85,10 @@ test-integration: compiled  ## [3 min] run the tests that need an object store, 
 .PHONY: coverage
 # With these variables, each Python process of the tests records the lines that it runs.
 coverage: export COVERAGE_FILE := $(CURDIR)/build/coverage/data
-coverage: venv compiled  ## [minutes] run `make test`, and report which lines it has reached (FOR=, ONLY=)
+coverage: venv compiled  ## [minutes] run `make test`, and report the lines that it has not reached (FOR=, ONLY=)
 	@rm -rf build/coverage && mkdir -p build/coverage
-	-@COVERAGE_PROCESS_START="$$PWD/pyproject.toml" $(TESTS) $(CHOSEN)
-	@$(BIN)/coverage combine --quiet
-	@$(BIN)/coverage html --quiet --directory build/coverage/html
-	@$(BIN)/coverage report
-	@echo "open build/coverage/html/index.html"
+	@COVERAGE_PROCESS_START="$$PWD/pyproject.toml" $(TESTS) $(CHOSEN); status=$$?; \
+		$(BIN)/coverage combine --quiet && $(BIN)/coverage report --show-missing && exit $$status
 
 SCHEMATHESIS := $(VENV)/schemathesis
 $(SCHEMATHESIS)/.ready: $(VENV)/.ready
