@@ -33,7 +33,7 @@ from sora.storage.postgres.schema.migrate import find_newest_version
 CHANNEL: Final = "sora"
 CURRENT_TIME: Final = 3.0
 """Seconds after an answered query for which the feed counts as current."""
-EMBEDDED_CURRENT_TIME: Final = 15.0
+EMBEDDED_CURRENT_TIME: Final = 30.0
 """The same for the embedded PostgreSQL: its socket cannot die unnoticed, and no other primary can take its place."""
 _BURST_GAP: Final = 0.01
 """Seconds between two notifications below which they are processed in groups."""
