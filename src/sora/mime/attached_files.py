@@ -1,7 +1,7 @@
 """Finds the files in a message whose text its description lacks. Their content counts more than their declared type."""
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
@@ -10,22 +10,26 @@ import attrs
 from sora.core.card_text import show_cards
 from sora.core.text import UNSEEN_LINE, fold_text
 from sora.mime import decode
-from sora.mime.parse import MimePart, parse_message
+from sora.mime.parse import parse_message
 from sora.mime.rtf import read_rtf
 from sora.mime.shown_message import find_file_name, get_media_type
 from sora.mime.text import extract_texts, find_part_charset, html_to_text, is_text
 from sora.mime.wrapped import is_wrapped_message, unwrap_message
 
 _FILE_IN_STRUCTURE: Final = re.compile(rb'"(?:application|message|attachment|(?:file)?name[*0-9]*)"', re.I)
+_PART_IN_STRUCTURE: Final = re.compile(r'\("([^"]++)" "([^"]*+)" (?=\(|nil)')
+_PART_HEADER: Final = re.compile(rb"\n--[^\n]*+(?:\n[^\r\n][^\n]*+)*+")
+_BASE64_FIELD: Final = re.compile(rb"\ncontent-transfer-encoding:\s*+base64", re.I)
+_CONTROLS: Final = bytes((*range(0x01, 0x09), *range(0x0E, 0x1A)))
 _PICTURE: Final = re.compile(rb"\x89PNG|\xff\xd8\xff|GIF8")
 _BINARY: Final = re.compile(r"[\x01-\x08\x0e-\x19]")
 _HEADER: Final = re.compile(rb"(?:From .*\n)?(?:[!-9;-~]+:.*\n(?>[ \t].*\n)*+){2}")
 _MAIL_FIELD: Final = re.compile(rb"^(?:from|received|mime-version):", re.I | re.M)
 _HTML: Final = re.compile(r"\ufeff?\s*+(?:<\?xml[^>]*+>\s*+)?<(?:!doctype html|html)\b", re.I)
 _SNIFFED: Final = 4_096
-_SNIFFED_ENCODED: Final = 6_144
-"""Octets of base64 that have `_SNIFFED` octets of content."""
-_RTF: Final = b"{\\rtf"
+_BEGINNING_MIN: Final = 1_100
+_BEGINNING_ENCODED: Final = 2_048
+"""Octets of a file that a delivery looks at. The mark of a PDF may follow 1,024 others."""
 _GUESSED: Final = 32_768
 """Octets of a text by which its code page is guessed."""
 _CODE_PAGES: Final = ("cp1251", "cp932", "gb18030", "cp950", "cp949", "cp1253", "cp1255", "cp1256", "cp874")
@@ -51,45 +55,54 @@ def may_have_files(structure: bytes) -> bool:
     return _FILE_IN_STRUCTURE.search(structure) is not None
 
 
-def _iterate_file_parts(raw: bytes) -> Iterator[tuple[int, MimePart, bytes]]:
-    """Yield the parts of a message that are files, except pictures, each with its index and its decoded beginning."""
-    for index, part in enumerate(parse_message(raw).parts):
-        media_type = get_media_type(part)
-        if part.is_multipart or part.is_message or _WITHOUT_WORDS.match(media_type):
+def may_have_text_in_files(raw: bytes, structure: bytes, is_document: Callable[[bytes], bool]) -> bool:
+    """Return False if the beginnings of a message's files show that they are all pictures or other binary data.
+
+    A delivery waits for this, and parsing again would cost five times its description. So the parts in base64 are
+    paired with those of BODYSTRUCTURE by their order. Any doubt gives True, and leaves the decision to `list_files`.
+    """
+    pieces = _PART_IN_STRUCTURE.split(structure.decode("latin-1").lower())[1:]
+    starts = [header.end() for header in _PART_HEADER.finditer(raw) if _BASE64_FIELD.search(header[0])]
+    if not pieces or len(starts) != sum('"base64"' in fields for fields in pieces[2::3]):
+        return True
+    next_starts = iter(starts)
+    for kind, subtype, fields in zip(pieces[::3], pieces[1::3], pieces[2::3], strict=True):
+        start = next(next_starts) if '"base64"' in fields else None
+        if _WITHOUT_WORDS.match(f"{kind}/{subtype}") or (kind == "text" and not may_have_files(fields.encode())):
             continue
-        if part.disposition or not media_type.startswith("text/") or find_file_name(part):
-            encoded = raw[part.body_start : min(part.body_start + _SNIFFED_ENCODED, part.end)]
-            if not _PICTURE.match(beginning := decode.decode_transfer_encoding(encoded, part.encoding)):
-                yield index, part, beginning
-
-
-def may_have_text_in_files(raw: bytes, is_document: Callable[[bytes], bool]) -> bool:
-    """Return False if the beginnings of a message's files show that they are all pictures or other binary data."""
-    for _, part, beginning in _iterate_file_parts(raw):
-        is_too_short = len(beginning) < _SNIFFED and part.end - part.body_start > _SNIFFED_ENCODED
-        if is_too_short or is_document(beginning) or is_wrapped_message(beginning) or beginning.startswith(_RTF):
+        if start is None or kind in ("text", "message") or '"charset"' in fields:
             return True
-        if _is_message(beginning, get_media_type(part)):
-            return True
-        if not _is_binary(decode.decode_text(beginning, find_part_charset(part, beginning))[:_SNIFFED]):
+        encoded, delimiter, _ = raw[start : start + _BEGINNING_ENCODED].partition(b"\n--")
+        beginning = decode.decode_base64(encoded if delimiter else encoded.rpartition(b"\n")[0])
+        is_too_short = len(beginning) < _BEGINNING_MIN and not delimiter
+        if not _PICTURE.match(beginning) and (is_too_short or is_document(beginning) or _may_be_readable(beginning)):
             return True
     return False
 
 
+def _may_be_readable(beginning: bytes) -> bool:
+    """Tell by the beginning of a file without a charset whether `read_file` may find text in it."""
+    if beginning.isascii() or beginning.startswith((b"{\\rtf", b"\xff\xfe", b"\xfe\xff")):
+        return True
+    control_count = len(beginning) - len(beginning.translate(None, _CONTROLS))
+    return control_count <= len(beginning) // 25 or is_wrapped_message(beginning) or bool(_HEADER.match(beginning))
+
+
 def list_files(raw: bytes) -> list[AttachedFile]:
     """Return the parts of a message that are files, except pictures."""
-    return [
-        AttachedFile(index, get_media_type(part), find_part_charset(part, data), is_text(part), data)
-        for index, part, _ in _iterate_file_parts(raw)
-        if (data := decode.decode_transfer_encoding(raw[part.body_start : part.end], part.encoding))
-    ]
-
-
-def _is_message(data: bytes, media_type: str) -> bool:
-    start = data[:_SNIFFED]
-    return media_type in ("message/rfc822", "message/global") or bool(
-        _HEADER.match(start) and _MAIL_FIELD.search(start)
-    )
+    files = []
+    for index, part in enumerate(parse_message(raw).parts):
+        name, media_type = find_file_name(part), get_media_type(part)
+        if part.is_multipart or part.is_message or _WITHOUT_WORDS.match(media_type):
+            continue
+        if name or part.disposition or not media_type.startswith("text/"):
+            beginning = raw[part.body_start : min(part.body_start + _SNIFFED, part.end)]
+            if _PICTURE.match(decode.decode_transfer_encoding(beginning, part.encoding)):
+                continue
+            data = decode.decode_transfer_encoding(raw[part.body_start : part.end], part.encoding)
+            if data:
+                files.append(AttachedFile(index, media_type, find_part_charset(part, data), is_text(part), data))
+    return files
 
 
 def _is_binary(text: str) -> bool:
@@ -118,11 +131,12 @@ def read_file(
     data: bytes, media_type: str, charset: bytes | None, is_described: bool, text_max: int
 ) -> tuple[str, list[AttachedFile]] | None:
     """Return the new text of an attached message or text, and the files in it; None for other formats."""
+    start = data[:_SNIFFED]
     if is_wrapped_message(data):
         message = unwrap_message(data)
-    elif _is_message(data, media_type):
+    elif media_type in ("message/rfc822", "message/global") or (_HEADER.match(start) and _MAIL_FIELD.search(start)):
         message = data
-    elif data.startswith(_RTF):
+    elif data.startswith(b"{\\rtf"):
         text, kind = read_rtf(data, with_side_texts=True)
         return html_to_text(text)[0] if kind == "text/html" else text, []
     elif is_described and (charset or not _guess_code_page(data)):

@@ -22,5 +22,5 @@ def describe_body(raw: bytes) -> DescribedBody:
     """Hash and describe a message. Needs nothing but `raw`, so that another process can do it."""
     description = make_description(raw)
     if may_have_files(description.structure):
-        description.has_only_textless_files = not may_have_text_in_files(raw, is_document)
+        description.has_only_textless_files = not may_have_text_in_files(raw, description.structure, is_document)
     return DescribedBody(raw, blake3(raw).digest(), description)
