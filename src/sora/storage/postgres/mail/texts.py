@@ -38,7 +38,8 @@ from sora.storage.interfaces.texts import (
     make_summary,
 )
 from sora.storage.postgres.connection.binary import BinaryStatement, OctetStatement, make_octet_array
-from sora.storage.postgres.connection.statement import SqlStatement, format_integers
+from sora.storage.postgres.connection.statement import NamedRowStatement, SqlStatement, format_integers
+from sora.storage.postgres.mail.text_work_rows import TextWorkColumns, make_text_work
 from sora.storage.postgres.rows import make_body_ref, read_numbers
 from sora.storage.postgres.sql_store import SqlStore
 from sora.storage.text_packs import BodyTexts, TextSection, TextTable, encode_fields
@@ -102,15 +103,17 @@ _REQUEST_CHECK: Final = SqlStatement(
 _HAS_OLD_GARBAGE: Final = "garbage_since <= now() - make_interval(secs => %(age)s)"
 # Each row says which kinds of work are due, and has one body that is not due yet. There is always a row.
 # `min` and ORDER BY make the planner use the indexes. Hoping for an early match, it could read a whole table.
-_WORK: Final = SqlStatement(f"""
+_WORK: Final = NamedRowStatement(
+    f"""
 SELECT EXISTS (SELECT FROM (SELECT body_id FROM waiting_texts WHERE account_id IS NULL
                             ORDER BY body_id LIMIT {_STEP}) AS n
-                WHERE (SELECT b.stored FROM bodies AS b WHERE b.id = n.body_id)),
-       coalesce((SELECT min(due_at) <= now() FROM waiting_texts WHERE account_id IS NOT NULL), false),
+                WHERE (SELECT b.stored FROM bodies AS b WHERE b.id = n.body_id)) AS has_arrivals,
+       coalesce((SELECT min(due_at) <= now() FROM waiting_texts WHERE account_id IS NOT NULL), false) AS has_due_texts,
        (SELECT min(id) FROM text_packs WHERE needs_check) IS NOT NULL
-       OR coalesce((SELECT min(garbage_since) FROM text_packs) <= now() - make_interval(secs => %(age)s), false),
+       OR coalesce((SELECT min(garbage_since) FROM text_packs) <= now() - make_interval(secs => %(age)s), false)
+       AS has_due_packs,
        coalesce((SELECT min(queued_at) FROM text_copies WHERE pack_id IS NULL)
-                <= now() - make_interval(secs => %(age)s), false),
+                <= now() - make_interval(secs => %(age)s), false) AS has_due_copies,
        w.due_at::text, {_BODY_REF}
   FROM (SELECT) AS always LEFT JOIN (
        SELECT body_id, due_at FROM waiting_texts
@@ -119,7 +122,9 @@ SELECT EXISTS (SELECT FROM (SELECT body_id FROM waiting_texts WHERE account_id I
         ORDER BY due_at, body_id LIMIT {RECENT_BODIES_MAX}) AS w ON true
   LEFT JOIN LATERAL (SELECT * FROM bodies WHERE id = w.body_id OFFSET 0) AS b ON true
  ORDER BY w.due_at, w.body_id
-""")
+""",
+    row=TextWorkColumns,
+)
 # Queues a page of the texts that PostgreSQL stores, and returns its last body.
 _QUEUE_STORED: Final = SqlStatement(f"""
 WITH page AS (SELECT body_id FROM body_texts WHERE body_id > %(after)s ORDER BY body_id LIMIT {_STEP}),
@@ -341,16 +346,7 @@ class PostgresTexts(SqlStore):
     async def find_work(self, *, garbage_age: float, after: tuple[str, int] | None) -> TextWork:
         due_at, body = after or ("-infinity", 0)
         rows = await self._database.fetch(_WORK, {"age": float(garbage_age), "due_at": due_at, "body": body})
-        has_arrivals, has_due_texts, has_due_packs, has_due_copies, last_due_at, last_body = rows[-1][:6]
-        recent = [make_body_ref(row[5:]) for row in rows if row[5] is not None]
-        return TextWork(
-            has_arrivals,
-            has_due_texts,
-            has_due_packs,
-            has_due_copies,
-            recent,
-            (last_due_at, last_body) if recent else after,
-        )
+        return make_text_work(_WORK.name_rows(rows), after)
 
     @returns_deferred
     async def assign_arrivals(self, *, delay: float, enough: int) -> bool:
