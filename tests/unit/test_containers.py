@@ -15,6 +15,7 @@ from sora.config.outgoing import RelaySection
 from sora.core.errors import ConfigurationInvalid
 from sora.core.listening import TcpAddress
 from tests.support.needs import require
+from tests.support.programs import environment
 
 ETC: Final = Path(__file__).resolve().parents[2] / "etc"
 COMPOSE: Final = ETC / "compose.yaml"
@@ -63,7 +64,10 @@ class ComposeTests(unittest.SynchronousTestCase):
         # Debian 12 has version 1, which does not know the name of the project yet.
         text = COMPOSE.read_text().replace("\nname: sora\n", "\n")
         command = ["docker-compose", "--file", "-", "config", "--quiet"]
-        done = subprocess.run(command, input=text, cwd=COMPOSE.parent, capture_output=True, text=True, check=False)
+        # It runs on the system's Python, which must not get the PYTHONPATH of trial's worker.
+        done = subprocess.run(
+            command, input=text, cwd=COMPOSE.parent, env=environment(), capture_output=True, text=True, check=False
+        )
         self.assertEqual(done.returncode, 0, done.stderr)
 
 
