@@ -1,0 +1,1 @@
+"""The name of `self_service` in the manual of sora 1.1."""
