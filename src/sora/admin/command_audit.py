@@ -6,9 +6,11 @@ declarations that decide what it contains.
 
 import os
 import pwd
+import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
+from enum import Enum
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
 
@@ -35,6 +37,7 @@ if TYPE_CHECKING:
 OUTCOME_TIMEOUT: Final = 10.0
 """Seconds for which a command that has ended waits for the database to record that."""
 _RECORD_KEY: Final = "sora.admin.record"
+_FALSE_PARAMETER: Final = re.compile(r"( \w+)=")
 
 
 @attrs.define
@@ -94,31 +97,40 @@ def describe_command() -> dict[str, Any] | None:
     values = context.params
     account = next((one for one in list_account_parameters(context.command) if values.get(str(one.name))), None)
     named = "" if account is None else values[str(account.name)]
-    words = {"password"} if get_command_record().has_password else set()
-    for parameter in context.command.params:
-        name = str(parameter.name)
-        is_given = name in values and context.get_parameter_source(name) is not ParameterSource.DEFAULT
+    words, private_names = [], {"password"} if get_command_record().has_password else set()
+    for name, parameter in sorted({str(one.name): one for one in context.command.params}.items()):
         is_account = parameter is account and isinstance(named, str)
-        if is_given and values[name] != () and not is_account and not isinstance(parameter, UnrecordedOption):
-            is_private = parameter.type is PRIVATE_TEXT or is_undeclared_text(parameter)
-            words.add(name if is_private else f"{name}={_format_value(values[name])}")
+        if values.get(name, ()) == () or is_account or isinstance(parameter, UnrecordedOption):
+            continue
+        if not values[name] and context.get_parameter_source(name) is ParameterSource.DEFAULT:
+            continue
+        if name.startswith("password"):
+            private_names.add("password")
+        elif parameter.type is PRIVATE_TEXT or is_undeclared_text(parameter):
+            private_names.add(name)
+        else:
+            words.append(f"{name}={_format_value(values[name])}")
     return {
         "action": context.command_path.removeprefix(context.find_root().command_path).strip(),
         "who": find_caller(),
         "protocol": "admin",
         "email": (named if isinstance(named, str) else named[0]).lower(),
-        "detail": " ".join(sorted(words)),
+        "detail": " ".join([*words, *sorted(private_names)]),
     }
 
 
 def _format_value(value: Any) -> str:
-    from sora.administration.audit_details import format_recorded_value
+    """Return a value with its spaces, as scripts know it from commands. It cannot pose as a further parameter."""
+    from sora.administration.audit_details import format_recorded_value, remove_url_credentials
 
-    if hasattr(value, "read"):
-        value = getattr(value, "name", "-")
-    elif isinstance(value, Mapping):
-        value = tuple(value.items())
-    return format_recorded_value(value)
+    if isinstance(value, tuple | list):
+        return ",".join(map(_format_value, value))
+    if isinstance(value, Mapping):
+        return format_recorded_value(tuple(value.items()))
+    if value is None or isinstance(value, frozenset | Enum):
+        return format_recorded_value(value)
+    text = str(getattr(value, "name", "-") if hasattr(value, "read") else value)
+    return _FALSE_PARAMETER.sub(r"\1%3D", remove_url_credentials(text))
 
 
 def describe_origin() -> "CallingCommand | None":

@@ -153,7 +153,8 @@ function listSentences({ action, email, mailbox, detail, messages, status }) {
   const changes = email && WITH_CHANGES.test(action) ? listChanges(given, email) : [];
   const values = {
     count: messages,
-    folder: nameMailbox(mailbox || decode(given.mailbox ?? "")),
+    // The values of commands keep their spaces.
+    folder: nameMailbox(mailbox || (/(?:^| )mailbox=(.*?)(?= \w+=|$)/.exec(words)?.[1] ?? "")),
     target: nameMailbox(detail.replace(/^into /, "")),
     other: nameIdentifier(/^(acl|senders)$/.test(path.at(-2)) && path.length > 3 ? path.at(-1) : decode(given.identifier ?? "")),
     rights: nameRights(given.rights ?? ""),

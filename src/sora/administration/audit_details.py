@@ -14,7 +14,7 @@ from sora.rest.value_kinds import AuditRule
 
 REFUSED_LIST_MAX: Final = 20
 """Members of a list that are recorded for a refused call. The number of the others follows, as `+7`."""
-_URL_CREDENTIALS: Final = re.compile(r"\A([a-z0-9]{1,20}://)\S*@")
+_URL_CREDENTIALS: Final = re.compile(r"\A([\w+.-]{1,20}://)\S*@")
 _SEPARATOR: Final = re.compile("[ ,=%]")
 
 
@@ -70,7 +70,12 @@ def _format_member(value: Any) -> str:
         members, declared = read_values(value), find_values(value.__class__).items()
         return _format_member(tuple(members[name] for name, (one, _) in declared if one.kind.audit is AuditRule.VALUE))
     text = "" if value is None else str(value.value if isinstance(value, Enum) else value)
-    return _SEPARATOR.sub(lambda match: f"%{ord(match[0]):02X}", _URL_CREDENTIALS.sub(r"\1", text))
+    return _SEPARATOR.sub(lambda match: f"%{ord(match[0]):02X}", remove_url_credentials(text))
+
+
+def remove_url_credentials(text: str) -> str:
+    """Return a text without the user name and the password that it has if it is a URL."""
+    return _URL_CREDENTIALS.sub(r"\1", text)
 
 
 def list_recorded_names(operation: Operation[Any]) -> list[tuple[str, str]]:

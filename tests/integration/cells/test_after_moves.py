@@ -252,6 +252,7 @@ class AbandonedMoveTests(MoveTestCase):
         output = await self.run_command("cells", "sync")
         self.assertIn("two may have been restored", output)
         self.assertNotIn("agrees", output)
+        self.assertIn("cells sync: incomplete", await self.run_command("audit", "--cell", "one"))
 
     @long_test
     async def test_moved_account_can_be_restored_from_a_backup_of_its_old_database(self) -> None:

@@ -38,18 +38,16 @@ class CellReport:
     problem: str = ""
 
 
+async def _record_in_cell(storages: "CellMaintenance", cell: str, failure: SoraError | None = None) -> None:
+    try:
+        await record_command((await storages.open_cell(cell)).store, get_command_record().find_status(failure))
+    except SoraError as error:
+        if failure is None:
+            print_note(f"the change is not in the audit log of {cell}: {error}")
+
+
 def _run(invocation: Invocation, work: "Callable[[CellMaintenance, Reactor], Awaitable[T]]", audit_in: str = "") -> T:
     """Run `work` with the open directory, and then record the command in the audit log of the cell `audit_in`."""
-
-    async def record(storages: "CellMaintenance", failure: SoraError | None) -> None:
-        try:
-            if audit_in:
-                await record_command(
-                    (await storages.open_cell(audit_in)).store, get_command_record().find_status(failure)
-                )
-        except SoraError as error:
-            if failure is None:
-                print_note(f"the change is not in the audit log of {audit_in}: {error}")
 
     async def main(reactor: "Reactor") -> T:
         from sora.app.wiring.cells import open_cells
@@ -58,10 +56,11 @@ def _run(invocation: Invocation, work: "Callable[[CellMaintenance, Reactor], Awa
             try:
                 result = await work(storages, reactor)
             except SoraError as error:
-                if not error.temporary:
-                    await record(storages, error)
+                if audit_in and not error.temporary:
+                    await _record_in_cell(storages, audit_in, error)
                 raise
-            await record(storages, None)
+            if audit_in:
+                await _record_in_cell(storages, audit_in)
             return result
 
     return invocation.run_coroutine(main)
@@ -182,7 +181,13 @@ def sync(invocation: Invocation) -> None:
             _print_suspension(OutdatedAccount(address))
         for address, cell in found.lost.items():
             lines.append(f"{address} is in no cell; restore it from a backup of {cell}, which keeps a copy until then")
-        return lines + await storages.compare_cells(_print_suspension), await storages.list_unreviewed_cells()
+        lines += await storages.compare_cells(_print_suspension)
+        unreviewed = await storages.list_unreviewed_cells()
+        get_command_record().has_problems = bool(lines or unreviewed)
+        for row in await storages.directory.list_cells():
+            if row.name not in unreviewed:
+                await _record_in_cell(storages, row.name)
+        return lines, unreviewed
 
     conflicts, unreviewed = _run(invocation, sync_cells)
     remarks = [

@@ -139,6 +139,16 @@ def remove(invocation: Invocation, *, domain: str, root_to: str | None, yes: boo
     from sora.host.setup.web_server import format_advice
 
     configuration = invocation.load_configuration()
+
+    async def work(api: OperationCaller) -> bool:
+        # This is refused while the domain has addresses.
+        removed = [f"removed {item}" for item in (await api(retire_domain, domain=domain)).removed]
+        has_changed = False
+        for line in chain(removed, remove_domain(domain, configuration, invocation.find_config(), root_to)):
+            print_text(line)
+            has_changed = True
+        return has_changed
+
     try:
         if not host.has_program("postconf") or host.read_postfix_list("virtual_transport") != [OWN_TRANSPORT]:
             exit_refused(f"quickstart has not set this host up: remove {domain} from your mail server yourself")
@@ -146,12 +156,8 @@ def remove(invocation: Invocation, *, domain: str, root_to: str | None, yes: boo
             exit_refused("only root can change Postfix and the DKIM keys")
         check_host_recipients(domain, configuration, root_to)
         confirm(f"Remove {domain} from this host, with its DKIM keys and shared mailboxes, for good?", yes=yes)
-        # This is refused while the domain has addresses.
-        removed = [f"removed {item}" for item in invocation.call(retire_domain, domain=domain).removed]
-        has_changed = False
-        for line in chain(removed, remove_domain(domain, configuration, invocation.find_config(), root_to)):
-            print_text(line)
-            has_changed = True
+        # The server may be reloading when the outcome is recorded, so this process opens the database itself.
+        has_changed = invocation.run_with_api(work, is_heavy=True)
     except SoraError as error:
         exit_with_error(error)
     except OSError as error:

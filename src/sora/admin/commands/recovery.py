@@ -176,7 +176,7 @@ def restore_messages(
             into=into,
             dry_run=dry_run,
         )
-        get_command_record().has_problems = done.messages == 0
+        get_command_record().has_problems = done.messages < max(len(set(ids)), 1)
         return done
 
     done = invocation.run_with_api(work)

@@ -3,6 +3,7 @@
 import csv
 import io
 import json
+import shlex
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -51,22 +52,38 @@ class AuditTests(CliTestCase):
 
     def run_recorded(self, words: str, code: int = 0) -> tuple[str, int]:
         """Run a command, and return the detail and the status of the latest record."""
-        self.command(*words.split(), code=code)
+        self.command(*shlex.split(words), code=code)
         [event] = self.events("--limit", "1")
         return event["detail"], event["status"]
 
     def test_record_has_the_given_options(self) -> None:
         for words, detail in (
             ("second-factor require example.com", "domain=example.com"),
-            ("second-factor require example.com --off", "domain=example.com off=true"),
+            ("second-factor require example.com --off", "domain=example.com off=True"),
             ("organisations set example.com --max-accounts 50", "domain=example.com max_accounts=50"),
-            ("organisations set example.com --colleagues", "domain=example.com strangers=false"),
+            ("organisations set example.com --colleagues", "domain=example.com strangers=False"),
             (f"accounts update --email {USER} --add-alias a@example.com", "added=a@example.com"),
             (f"accounts update --email {USER} --quota none --json", "quota=none"),
             ("credentials delete --email a@example.com --yes", "email=a@example.com"),
-            (f"accounts delete --email {USER} --yes --purge", "purge=true"),
+            (f"accounts delete --email {USER} --yes --purge", "purge=True"),
         ):
             self.assertEqual(self.run_recorded(words), (detail, 200))
+
+    def test_values_keep_their_published_spelling_and_order(self) -> None:
+        for words, detail in (
+            ("mailboxes create --mailbox 'Old projects, 2020'", "mailbox=Old projects, 2020"),
+            ("accounts update --password 'very geheim' --status active", "status=active password"),
+            ("accounts update --password-stdin", "password"),
+            ("sieve activate", "name=main"),
+            ("messages restore --since 2020-01-01T00:00:00Z", "since=2020-01-01 00:00:00+00:00"),
+        ):
+            self.admin(*shlex.split(words), "--email", USER, stdin="very geheim")
+            self.assertEqual(self.events("--limit", "1")[0]["detail"], detail)
+
+    def test_value_neither_poses_as_a_parameter_nor_shows_the_password_of_a_url(self) -> None:
+        for reason, recorded in (("a purge=True", "a purge%3DTrue"), ("S3+https://a:geheim@b/c", "S3+https://b/c")):
+            words = f"accounts hold --email {USER} --reason '{reason}'"
+            self.assertEqual(self.run_recorded(words), (f"reason={recorded}", 200))
 
     def test_refused_command_is_marked(self) -> None:
         self.assertEqual(self.run_recorded(f"accounts create --email {USER} --no-password", 1)[1], 409)

@@ -67,6 +67,7 @@ class RecoveryTests(CliTestCase):
         self.assertEqual(self.command("messages", "restore", USER, "1.2")[0], "1 message of INBOX: restored\n")
         out, err = self.command("messages", "restore", USER, "1.1", "1.2")
         self.assertEqual((out, "1 of them cannot be restored" in err), ("1 message of INBOX: restored\n", True))
+        self.assertIn("incomplete (207)", self.run_ok("audit", "--action", "messages restore", "--limit", "1"))
         self.assertEqual(self.held("INBOX"), 2)
         _, err = self.command("messages", "restore", USER, "--mailbox", "INBOX", code=1)
         self.assertIn("there is nothing to restore: deleted mail is kept for 14d, and can be restored once", err)

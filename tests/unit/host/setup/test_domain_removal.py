@@ -50,6 +50,11 @@ class DomainRemovalTests(DkimCase):
         )
         self.assertFalse(location.find_dkim_record_file("example.org").exists())
 
+    def test_removal_is_recorded_as_incomplete_if_postfix_cannot_be_changed(self) -> None:
+        self.patch(domain_removal, "Postfix", self.config.with_name("main.cf").read_text)
+        self.assertIn("main.cf: No such file", self.admin(*self.command).stderr)
+        self.assertIn("incomplete (207)", self.run_ok("audit", "--action", "domains remove"))
+
     def test_domain_that_has_an_address_stays(self) -> None:
         self.create("ann@example.org")
         self.assertIn("still has addresses", self.admin(*self.command).stderr)
