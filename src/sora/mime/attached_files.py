@@ -18,7 +18,7 @@ from sora.mime.wrapped import is_wrapped_message, unwrap_message
 
 _FILE_IN_STRUCTURE: Final = re.compile(rb'"(?:application|message|attachment|(?:file)?name[*0-9]*)"', re.I)
 _PART_IN_STRUCTURE: Final = re.compile(r'\("([^"]++)" "([^"]*+)" (?=\(|nil)')
-_PART_HEADER: Final = re.compile(rb"\n--[^\n]*+(?:\n[^\r\n][^\n]*+)*+")
+_PART_HEADER: Final = re.compile(rb"\n--[^\n]*+(?>\n[^\r\n][^\n]*+)*+")
 _BASE64_FIELD: Final = re.compile(rb"\ncontent-transfer-encoding:\s*+base64", re.I)
 _CONTROLS: Final = bytes((*range(0x01, 0x09), *range(0x0E, 0x1A)))
 _PICTURE: Final = re.compile(rb"\x89PNG|\xff\xd8\xff|GIF8")
