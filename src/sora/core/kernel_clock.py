@@ -3,8 +3,11 @@
 import ctypes
 from typing import Final
 
-_TIME_ERROR: Final = 5
-"""The state of a clock that nothing corrects, or that was set by hand since."""
+_UNKNOWN_ERROR: Final = 16_000_000
+"""The `maxerror`, in microseconds, of a clock that nothing corrects, or that was set by hand since.
+
+`timedatectl` judges by this too. The state TIME_ERROR says less: chrony without `rtcsync` leaves it on.
+"""
 
 
 class _Timex(ctypes.Structure):
@@ -17,18 +20,19 @@ class _Timex(ctypes.Structure):
     )
 
 
-def _read_clock() -> tuple[int, int]:
-    """Return the state, which is negative if the system does not tell it, and the seconds since 1970."""
+def _read_clock() -> _Timex | None:
+    """Return None if the system does not tell."""
     adjtimex, values = getattr(ctypes.CDLL(None), "adjtimex", None), _Timex()
-    return -1 if adjtimex is None else adjtimex(ctypes.byref(values)), values.seconds
+    return None if adjtimex is None or adjtimex(ctypes.byref(values)) < 0 else values
 
 
 def lacks_time_server() -> bool:
     """Return whether the kernel says that nothing corrects its clock."""
-    return _read_clock()[0] == _TIME_ERROR
+    clock = _read_clock()
+    return clock is not None and clock.maxerror >= _UNKNOWN_ERROR
 
 
 def read_confirmed_time() -> float | None:
     """Return the seconds since 1970 if a time server corrects the clock, else None."""
-    state, seconds = _read_clock()
-    return seconds if 0 <= state < _TIME_ERROR else None
+    clock = _read_clock()
+    return clock.seconds if clock is not None and clock.maxerror < _UNKNOWN_ERROR else None
