@@ -35,6 +35,13 @@ def _parse_renamed(_: click.Context, __: click.Parameter, values: tuple[str, ...
     return local_names
 
 
+def _parse_host(text: str) -> str:
+    """A password before the name would reach the audit log and the resolver."""
+    if "@" in text:
+        raise ValueError("write only the name or the address of the server, and the user with --user")
+    return text
+
+
 @click.command()
 @click.option("--email", help="The account here, by any of its addresses.", type=ACCOUNT_TEXT)
 @click.option("--user", help="The user name on the other server. Default: the address.", type=RECORDED_TEXT)
@@ -43,7 +50,9 @@ def _parse_renamed(_: click.Context, __: click.Parameter, values: tuple[str, ...
     type=click.File("r"),
     help="A file with several accounts: the address here and the user name there on each line.",
 )
-@click.option("--host", required=True, help="The other server.", type=RECORDED_TEXT)
+@click.option(
+    "--host", required=True, callback=make_callback(_parse_host), help="The other server.", type=RECORDED_TEXT
+)
 @click.option("--port", type=click.IntRange(1, 65_535), help="The port. Default: 993 or 143.")
 @click.option(
     "--tls", type=click.Choice(list(DEFAULT_PORTS)), default="implicit", show_default=True, help="The use of TLS."
