@@ -224,10 +224,10 @@ class KillRun:
         if self.following_kills and not self.environment.list_processes():
             self.environment.start_process()
         for kill in self.following_kills:
-            self._orphans += self.environment.list_processes()[1:]
+            # The workers of a killed fork server go on, although they no longer descend from the parent.
+            if kill.target in ("server", "parent", "all"):
+                self._orphans += self.environment.list_processes()[1:]
             await run_following_kill(self.environment, kill, drawn)
-        processes = self.environment.list_processes()
-        self._orphans = [pid for pid in self._orphans if pid not in processes]
 
     async def _terminate(self, processes: list[int]) -> None:
         """Send SIGTERM to the server, which must end in time."""
