@@ -24,12 +24,16 @@ def _parse_options() -> argparse.Namespace:
     parser.add_argument("--checkout", type=Path, help="test the sora of another checkout, which has its own .venv")
     parser.add_argument("--port", type=int, help=f"the first of {PORT_COUNT} ports (default: any free ones)")
     parser.add_argument("--verbose", action="store_true", help="print commands, times, steps not taken, and logs")
-    return parser.parse_args()
+    parser.add_argument("--without-bucket", action="store_true", help="keep the objects in a directory")
+    options = parser.parse_args()
+    if options.without_bucket and any(seed % 2 for seed in options.seeds):
+        parser.error("--without-bucket needs even seeds, which have one cell")
+    return options
 
 
 def _run_seed(seed: int, options: argparse.Namespace) -> bool:
     """Run a seed, and return whether it has found nothing."""
-    run = SeededRun(seed, options.port, print if options.verbose else lambda _: None)
+    run = SeededRun(seed, options.port, print if options.verbose else lambda _: None, not options.without_bucket)
     numbers = map(int, options.only.split(",")) if options.only else itertools.count(1)
     began, taken, finding_count = time.monotonic(), 0, 0
     World.reported, untaken = set(), set(STEPS)

@@ -54,6 +54,8 @@ class SystemSettings:
     expires_trash: bool
     text_pack_delay: str
     has_backup_key: bool
+    has_bucket: bool = True
+    """False: the objects are in a directory."""
 
     @classmethod
     def draw(cls, seed: int) -> Self:
@@ -257,7 +259,8 @@ class Installation:
         yield "auth", {"bcrypt_cost": 10, "throttle": False}
         yield "embedded", {"state": str(self.folder / node)}
         yield "database", self._describe_database(node)
-        yield "s3", self._describe_bucket(cell)
+        if chosen.has_bucket:
+            yield "s3", self._describe_bucket(cell)
         packs = {
             "packs": chosen.has_packs,
             "text_packs": chosen.has_text_packs,

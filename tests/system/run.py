@@ -62,10 +62,15 @@ class SeededRun:
     seed: int
     first_port: int | None = None
     echo: Callable[[str], None] = lambda _: None
+    has_bucket: bool = True
+
+    @property
+    def settings(self) -> SystemSettings:
+        return attrs.evolve(SystemSettings.draw(self.seed), has_bucket=self.has_bucket)
 
     def run(self, numbers: Iterable[int], count: int | None = None) -> RunOutcome:
         """Run the steps with these numbers, until `count` of them were possible or a promise is broken."""
-        outcome, installation = RunOutcome(), Installation(SystemSettings.draw(self.seed), self.first_port)
+        outcome, installation = RunOutcome(), Installation(self.settings, self.first_port)
 
         def record(command: str) -> None:
             outcome.commands.setdefault(world.number, []).append(command)
@@ -94,7 +99,7 @@ class SeededRun:
     def _take_steps(self, world: World, numbers: Iterable[int], outcome: RunOutcome) -> Iterator[None]:
         for number in numbers:
             name, began = choose_step(self.seed, number), time.monotonic()
-            if name in World.reported:
+            if name in World.reported or (STEPS[name].needs_bucket and not self.has_bucket):
                 continue
             if STEPS[name].is_drastic:
                 # Copies that are still on their way would make the outcome of the step uncertain.
@@ -129,10 +134,11 @@ class SeededRun:
 
     def describe(self, outcome: RunOutcome, checkout: Path | None) -> str:
         """Return the finding, its steps as commands, and the command that repeats them."""
-        lines = [f"seed {self.seed}: {SystemSettings.draw(self.seed)}"]
+        lines = [f"seed {self.seed}: {self.settings}"]
         for number, commands in outcome.commands.items():
             lines += [f"# {number}: {choose_step(self.seed, number)}", *commands]
         only = ",".join(map(str, outcome.commands)) + (f" --checkout {checkout}" if checkout else "")
+        only += "" if self.has_bucket else " --without-bucket"
         return "\n".join(
             [*lines, f"FOUND {outcome.finding}", f"again: make system SEEDS={self.seed} ARGS='--only {only}'"]
         )

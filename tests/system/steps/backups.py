@@ -281,7 +281,7 @@ def replay_old_copy(world: World) -> None:
     _sync_cells(world, cell)
 
 
-@step(0.6, is_drastic=True)
+@step(0.6, is_drastic=True, needs_bucket=True)
 def roll_back_to_snapshot(world: World) -> None:
     """A database and its bucket are set back together. They wait, until one restore brings in what the place has."""
     installation = world.installation
@@ -313,7 +313,7 @@ def roll_back_to_snapshot(world: World) -> None:
     _end_sign_ins(world, cell)
 
 
-@step(0.5, is_drastic=True)
+@step(0.5, is_drastic=True, needs_bucket=True)
 def start_clone(world: World) -> None:
     """A clone with the real bucket starts beside the real server. It waits, and the real one goes on."""
     installation = world.installation
@@ -498,7 +498,7 @@ def restore_into_another_account(world: World) -> None:
     heir.expunged = [one for one in heir.expunged if one[2][1] not in saved.count_letters()]
 
 
-@step(0.4, is_drastic=True)
+@step(0.4, is_drastic=True, needs_bucket=True)
 def restore_lost_bodies(world: World) -> None:
     """The bucket loses bodies that a backup has. They return beside the running server."""
     cell = world.pick_person().cell
@@ -593,7 +593,7 @@ def _use_spare_host(world: World, cell: str, work: Callable[[], None]) -> None:
     expect(not writes, f"a second database changes the bucket: {writes}")
 
 
-@step(0.4)
+@step(0.4, needs_bucket=True)
 def restore_beside_running_server(world: World) -> None:
     """A restore is refused while the server runs, for its own database and for another one."""
     cell = world.pick_person().cell
@@ -610,7 +610,7 @@ def restore_beside_running_server(world: World) -> None:
         _use_spare_host(world, cell, partial(expect_refusal, command, SPARE, "Stop that server first"))
 
 
-@step(0.5, is_drastic=True)
+@step(0.5, is_drastic=True, needs_bucket=True)
 def rehearse_restore(world: World) -> None:
     """A rehearsal beside the running server has all mail and takes more, but changes no object and sends nothing."""
     cell = world.pick_person().cell

@@ -16,16 +16,19 @@ class StepKind:
     run: StepFunction
     weight: float
     is_drastic: bool
+    needs_bucket: bool
 
 
 STEPS: dict[str, StepKind] = {}
 
 
-def step(weight: float, *, is_drastic: bool = False) -> Callable[[StepFunction], StepFunction]:
+def step(
+    weight: float, *, is_drastic: bool = False, needs_bucket: bool = False
+) -> Callable[[StepFunction], StepFunction]:
     """Add a function to the steps."""
 
     def register(function: StepFunction) -> StepFunction:
-        STEPS[function.__name__] = StepKind(function, weight, is_drastic)
+        STEPS[function.__name__] = StepKind(function, weight, is_drastic, needs_bucket)
         return function
 
     return register

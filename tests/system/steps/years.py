@@ -254,7 +254,7 @@ def change_sealing_key(world: World) -> None:
     installation.start_nodes(*world.settings.cells)
 
 
-@step(0.4, is_drastic=True)
+@step(0.4, is_drastic=True, needs_bucket=True)
 def refuse_one_object(world: World) -> None:
     """The store cannot deliver one text pack. Mail still arrives, and the texts of other accounts are packed."""
     cell = world.pick_person().cell
@@ -275,7 +275,7 @@ def refuse_one_object(world: World) -> None:
     world.pass_hour()
 
 
-@step(0.4)
+@step(0.4, needs_bucket=True)
 def refuse_uploads(world: World) -> None:
     """The store takes no objects for a moment. What was acknowledged meanwhile is kept."""
     person, number = world.pick_person(lambda one: not one.targets), world.make_letter()
