@@ -2,7 +2,6 @@
 
 import signal
 from typing import Any
-from unittest import mock
 
 import attrs
 from twisted.internet import reactor
@@ -22,39 +21,6 @@ from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import new_message
 from tests.integration.database import server
 from tests.integration.postgres.flag_case import FlagTests
-from tests.support.notices import wait_for_notices
-
-
-class PostponedNoticeTests(FlagTests):
-    """A change of flags does not take PostgreSQL's lock for NOTIFY while a commit may hold it to write to the disk."""
-
-    async def change_beside_other_transaction(self, other: str, *words: str) -> None:
-        """Change flags while another transaction is open, and wait for the notice."""
-        await wait_for_notices(self.store.feed, self.sql)
-        heard: Deferred[object] = Deferred()
-        self.addCleanup(self.store.feed.subscribe(self.inbox, heard.callback))
-        self.sending = mock.Mock(wraps=self.store.database._send_postponed_notices)
-        self.patch(self.store.database, "_send_postponed_notices", self.sending)
-
-        async def change(transaction: Any) -> None:
-            await transaction.fetch(f"{other} SELECT announce_outgoing_mail_queued()")
-            (stored,) = await self.store_flags(self.inbox, (1,), FLAGGED, *words)
-            self.assertEqual(await heard, MailboxChanged(self.inbox, stored.modseq))
-
-        await self.store.database.transact(change)
-        self.assertFalse(self.store.database.needs_standby)
-
-    async def test_notice_of_a_flag_is_sent_afterwards_beside_a_commit_that_waits_for_the_disk(self) -> None:
-        await self.change_beside_other_transaction("SET LOCAL synchronous_commit = on;")
-        self.sending.assert_called_once()
-
-    async def test_notice_of_a_keyword_is_sent_afterwards_too(self) -> None:
-        await self.change_beside_other_transaction("SET LOCAL synchronous_commit = on;", "Work")
-        self.sending.assert_called_once()
-
-    async def test_notice_is_sent_with_its_change_beside_a_commit_that_does_not_wait(self) -> None:
-        await self.change_beside_other_transaction("SET LOCAL synchronous_commit = off;")
-        self.sending.assert_not_called()
 
 
 class BatchedFlagTests(FlagTests):

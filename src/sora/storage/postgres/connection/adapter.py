@@ -37,18 +37,16 @@ codecs.register({"sora_utf_8": codecs.CodecInfo(codecs.utf_8_encode, codecs.utf_
 encodings["UTF8"] = "sora_utf_8"
 _POLL_AT_ONCE_MIN = 8_192
 """Octets above which a statement may exceed the socket's buffer, so that polling must start at once."""
-QUEUED_NOTICES = re.compile(r"sora (queued|postponed) notices of (\d+)")
-"""The message of the SQL functions `queue_notice` and `postpone_notice`."""
+QUEUED_NOTICES = re.compile(r"sora queued notices of (\d+)")
+"""The message of the SQL function `queue_notice`."""
 
 
 class RowsWithNotices(Rows):
     """The rows of a statement that has committed a transaction with queued notices, which the caller should send."""
 
-    def __init__(self, rows: Rows, message: re.Match[str]) -> None:
+    def __init__(self, rows: Rows, transaction_id: str) -> None:
         super().__init__(rows)
-        self.transaction_id = message[2]
-        self.is_postponed = message[1] == "postponed"
-        """Whether the reason is the commit of another transaction, and not a standby."""
+        self.transaction_id = transaction_id
 
 
 @cache
@@ -107,8 +105,8 @@ class DatabaseConnection(txpostgres.Connection):  # type: ignore[misc]
         self._operation = ""
         """The name of the running statement in metrics."""
         self._idle_waiters: list[Deferred[None]] = []
-        self._queuing_transaction: re.Match[str] | None = None
-        """The message by which the running transaction has said that it has queued notices."""
+        self._queuing_transaction: str | None = None
+        """The id of the running transaction, if it has queued notices."""
 
     # ------------------------------------------------------------ opening and closing
 
@@ -362,7 +360,7 @@ class DatabaseConnection(txpostgres.Connection):  # type: ignore[misc]
         has_warning = False
         for message in self._connection.notices:
             if queued := QUEUED_NOTICES.search(message):
-                self._queuing_transaction = queued
+                self._queuing_transaction = queued[1]
             else:
                 has_warning = True
         del self._connection.notices[:]

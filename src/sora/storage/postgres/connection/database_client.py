@@ -5,10 +5,9 @@ repeated and raises `CommitUnknown`. Statements that PostgreSQL rolled back beca
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from contextlib import suppress
 from typing import Final, TypeVar
 
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import Deferred
 
 from sora.aio import returns_deferred, start
 from sora.core.errors import CommitUnknown, SoraError, Temporary
@@ -26,7 +25,6 @@ _TRIES: Final = 4
 _ASK_FOR_STANDBY: Final = SqlStatement(f"SELECT {REQUIRES_STANDBY}")
 _SEND_NOTICES: Final = SqlStatement(f"SELECT {REQUIRES_STANDBY}, send_queued_notices(%(id)s::xid8, %(id)s::xid8)")
 """Also answers `_ASK_FOR_STANDBY`, which follows such a commit anyway, so that the notices cost no round trip."""
-_SEND_POSTPONED: Final = SqlStatement("SELECT send_queued_notices(%(first)s::xid8, %(last)s::xid8)")
 _PROBE: Final = "SELECT {} FROM schema_version LIMIT 1 FOR KEY SHARE"
 """A row lock is written to the WAL like a change. This one does not wait for other nodes' probes."""
 
@@ -64,8 +62,6 @@ class DatabaseClient:
         self._is_feed_current = is_feed_current
         self._notify_listeners = notify_listeners
         self._functions: dict[str, SqlStatement] = {}
-        self._postponed: list[int] = []
-        """The transactions whose postponed notices are not sent yet. While there are any, one statement is running."""
 
     @property
     def needs_standby(self) -> bool:
@@ -164,25 +160,11 @@ class DatabaseClient:
             rows = await self.fetch(_SEND_NOTICES, {"id": transaction_id})
         return bool(rows[0][0])
 
-    async def _send_postponed_notices(self) -> None:
-        while ids := self._postponed[:]:
-            # The feed of any node sends those that remain.
-            with suppress(SoraError, CancelledError):
-                await self.fetch(_SEND_POSTPONED, {"first": str(min(ids)), "last": str(max(ids))})
-            del self._postponed[: len(ids)]
-
     async def _confirm_commit(self, requirement: StandbyRequirement, began_at: float, answer: Rows) -> None:
         """Raise `CommitUnknown` unless the commit survives the fail-over that its primary promised to survive.
 
         If the commit's `answer` says that notices are queued, they are sent before the change is acknowledged.
         """
-        if isinstance(answer, RowsWithNotices) and answer.is_postponed:
-            self._postponed.append(int(answer.transaction_id))
-            if len(self._postponed) == 1:
-                start(self._send_postponed_notices())
-            if not requirement.needs_checks:
-                return
-            answer = []
         transaction_id = answer.transaction_id if isinstance(answer, RowsWithNotices) else None
         if transaction_id is not None:
             # Only commits that wait for a standby queue notices. The standby may be newer than the connections.

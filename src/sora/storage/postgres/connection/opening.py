@@ -21,9 +21,7 @@ _EXAMINE_SESSION: Final = "SELECT current_setting('transaction_read_only') = 'of
 
 With a connection pooler, libpq knows only an invented process id.
 """
-BEGIN_STORE_SESSION: Final = (
-    "SELECT begin_epoch_if_needed(); SET sora.sends_queued_notices = on; SET sora.sends_postponed_notices = on;"
-)
+BEGIN_STORE_SESSION: Final = "SELECT begin_epoch_if_needed(); SET sora.sends_queued_notices = on;"
 """The first statements on each connection of a `DatabaseClient` to a migrated database, without a timeout.
 
 A crash can undo changes whose numbers were already sent to clients. A new epoch makes sure that those numbers are not

@@ -1,15 +1,9 @@
 -- Notifications of the change feed. PostgreSQL holds one lock for the whole server from a transaction's NOTIFY until a
 -- synchronous standby has confirmed its commit. So such a transaction queues its notices, and another one sends them.
--- Without a standby, that lock is held until the commit is on disk. Such a commit shows itself by a shared advisory lock,
--- and a change that need not wait for the disk then queues its notices too. Nothing ever waits for the advisory lock.
 
 CREATE OR REPLACE FUNCTION send_notice(payload text) RETURNS void LANGUAGE sql AS $$
-    SELECT CASE WHEN current_setting('synchronous_standby_names') <> '' THEN queue_notice(payload)
-                WHEN CASE WHEN current_setting('synchronous_commit') <> 'off'
-                          THEN pg_try_advisory_xact_lock_shared(1936683617, 1) IS NOT NULL
-                          WHEN pg_try_advisory_lock(1936683617, 1) THEN pg_advisory_unlock(1936683617, 1) END
-                THEN pg_notify('sora', payload)
-                ELSE postpone_notice(payload) END
+    SELECT CASE current_setting('synchronous_standby_names') WHEN '' THEN pg_notify('sora', payload)
+                ELSE queue_notice(payload) END
 $$;
 COMMENT ON FUNCTION send_notice IS
     'Notify all processes after the commit. Only changes of passwords, rights and routes call `pg_notify` themselves.';
@@ -27,17 +21,6 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION queue_notice IS 'Queue a notice if the commit waits for a standby, and tell the client so.';
-
-CREATE OR REPLACE FUNCTION postpone_notice(payload text) RETURNS void LANGUAGE plpgsql AS $$
-BEGIN
-    IF current_setting('sora.sends_postponed_notices', true) IS DISTINCT FROM 'on' THEN
-        PERFORM pg_notify('sora', payload);
-    ELSE
-        INSERT INTO queued_notices VALUES (pg_current_xact_id(), payload);
-        RAISE INFO 'sora postponed notices of %', pg_current_xact_id();
-    END IF;
-END $$;
-COMMENT ON FUNCTION postpone_notice IS 'Queue a notice that the client sends after it has acknowledged the change.';
 
 -- The table is nearly empty but has many dead rows. The index also makes all callers lock rows in the same order.
 CREATE OR REPLACE FUNCTION send_queued_notices(first_id xid8, last_id xid8) RETURNS void LANGUAGE plpgsql
