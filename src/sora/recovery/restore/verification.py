@@ -34,11 +34,12 @@ class BodyVerifier(BackgroundWorker):
     async def step(self) -> bool:
         """Look at damaged bodies again, and read the next ones."""
         journal = self._store.journal
+        has_found_repair = False
         for item in await self.guard.list_due(_RETRIES_AT_ONCE):
             if item.startswith(BODY_ITEM):
-                await self.guard.attempt([item], partial(self._verify_item, item))
+                has_found_repair |= await self.guard.attempt([item], partial(self._verify_item, item))
         if await journal.read_unverified() is None:
-            return False
+            return has_found_repair
         async with hold_lease(self._store.leases, "verification", seconds=_LEASE_SECONDS, clock=self._clock) as lease:
             if lease is None or (position := await journal.read_unverified()) is None:
                 return False
