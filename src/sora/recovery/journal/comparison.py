@@ -251,7 +251,7 @@ async def compare_with_place(
     elif is_owner and newest.position.number <= claim.number:
         # The claim has brought these segments in, or has given them up.
         has_other_changes = False
-    elif await _has_expired(stored, newest):
+    elif await _has_passed(stored, newest):
         has_other_changes = not is_owner if signs is None else await signs.has_foreign_sign()
     else:
         has_other_changes = True
@@ -263,7 +263,13 @@ async def compare_with_place(
     return PLACE_IS_AHEAD if head is None or await copies.read_size(head.key) is not None else PLACE_HAS_PARTED
 
 
-async def _has_expired(stored: ObjectStore, segment: SegmentName) -> bool:
-    """Return whether an object store begins after a segment. It lets them expire earlier than the place does."""
-    oldest = await stored.list_keys(prefix=names.LOG_PREFIX, limit=1)
-    return any((names.parse_number(key) or 0) > segment.position.number for key, _, _ in oldest)
+async def _has_passed(stored: ObjectStore, segment: SegmentName) -> bool:
+    """Return whether an object store has later segments than one, and none with its number to compare it with.
+
+    They expire earlier than in the place, and a restore from there leaves a gap. Older ones may remain in both cases.
+    """
+    number = segment.position.number
+    page = await stored.list_keys(
+        prefix=names.LOG_PREFIX, after=names.make_number_prefix(names.LOG_PREFIX, number), limit=1
+    )
+    return any((names.parse_number(key) or 0) > number for key, _, _ in page)

@@ -1,0 +1,89 @@
+"""A server whose place is one of two disks at the same path."""
+
+import shutil
+
+from sora.core.errors import Temporary
+from sora.recovery.journal.claims import read_claim
+from sora.recovery.journal.listing import expire_journal
+from sora.recovery.states import DatabaseState
+from tests.integration.recovery.following_case import FollowingCase
+from tests.support.long import long_test
+
+
+@long_test
+class DisksInTurnTests(FollowingCase):
+    async def fill_installation(self) -> None:
+        await super().fill_installation()
+        self.watch_signs(is_alive=False)
+        await self.follow()
+        shutil.copytree(self.directory / "backup", self.directory / "shelf")
+
+    def swap_directories(self, first: str = "backup", second: str = "shelf") -> None:
+        for source, target in ((first, "hand"), (second, first), ("hand", second)):
+            (self.directory / source).rename(self.directory / target)
+
+    async def copy_message(self, subject: str) -> None:
+        await self.deliver(subject, is_uploaded=True)
+        await self.assert_state(DatabaseState.WRITER)
+        await self.follow()
+
+    async def assert_restorable(self, *subjects: str) -> None:
+        await self.lose_host()
+        self.assertEqual((await self.restore()).losses, [])
+        self.assert_mail(*(f"ann inbox {subject}" for subject in ("old", *subjects)))
+
+    async def test_idle_server_brings_a_disk_up_to_date_that_is_changed_while_it_runs(self) -> None:
+        await self.deliver("monday", is_uploaded=True)
+        await self.follow(job := self.make_follower())
+        self.swap_directories()
+        job._next_period, job._idle_periods = 1.0, 0
+        for _ in range(2):
+            await job.step()
+        await self.assert_restorable("monday")
+
+    async def restore_snapshot_after_both_disks_have_gone_on(self, *, from_last_disk: bool) -> None:
+        snapshot = await self.copy_database()
+        shutil.copytree(self.directory / "objects", self.directory / "snapshot")
+        # The restore first saves the snapshot's own state under the next number.
+        await self.copy_message("sunday")
+        await self.copy_message("monday")
+        self.swap_directories()
+        await self.copy_message("tuesday")
+        self.swap_directories("objects", "snapshot")
+        await self.use_database(snapshot)
+        if not from_last_disk:
+            self.swap_directories()
+        await self.restore(replace=True, is_own_place=True)
+        await self.copy_message("wednesday")
+        self.swap_directories()
+
+    async def test_earlier_disk_is_continued_after_a_snapshot_was_restored_from_the_last_one(self) -> None:
+        await self.restore_snapshot_after_both_disks_have_gone_on(from_last_disk=True)
+        await self.follow()
+        await self.assert_restorable("sunday", "monday", "tuesday", "wednesday")
+
+    async def test_last_disk_stops_a_snapshot_that_was_restored_from_the_earlier_one(self) -> None:
+        await self.restore_snapshot_after_both_disks_have_gone_on(from_last_disk=False)
+        with self.assertRaisesRegex(Temporary, "changes that this host lacks"):
+            await self.follow()
+        await self.assert_state(DatabaseState.WAITING)
+
+    async def test_disk_whose_segments_have_expired_is_continued_while_an_earlier_point_is_kept(self) -> None:
+        kept = (await self.list_journal()).head.position
+        await self.copy_message("monday")
+        self.swap_directories()
+        await self.copy_message("tuesday")
+        await self.write_base()
+        await expire_journal(self.objects, await self.list_journal(), before=float("inf"), kept=[kept])
+        self.swap_directories()
+        await self.follow()
+        await self.assert_restorable("monday", "tuesday")
+
+    async def test_new_host_claims_the_disk_that_it_was_not_restored_from(self) -> None:
+        await self.copy_message("monday")
+        await self.lose_host()
+        await self.restore(is_own_place=True)
+        self.swap_directories()
+        await self.follow()
+        self.assertEqual((await read_claim(self.copies)).token, (await read_claim(self.stored)).token)
+        await self.assert_restorable("monday")
