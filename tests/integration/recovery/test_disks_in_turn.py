@@ -2,10 +2,14 @@
 
 import shutil
 
+from twisted.internet import reactor
+
 from sora.core.errors import Temporary
+from sora.recovery.backup.create import BackupRun, BackupSource
 from sora.recovery.journal.claims import read_claim
 from sora.recovery.journal.listing import expire_journal
 from sora.recovery.states import DatabaseState
+from tests.integration.database import server
 from tests.integration.recovery.following_case import FollowingCase
 from tests.support.long import long_test
 
@@ -87,3 +91,13 @@ class DisksInTurnTests(FollowingCase):
         await self.follow()
         self.assertEqual((await read_claim(self.copies)).token, (await read_claim(self.stored)).token)
         await self.assert_restorable("monday")
+
+    async def test_host_that_was_restored_from_another_path_waits_until_it_takes_the_place(self) -> None:
+        await self.lose_host()
+        await self.restore()
+        with self.assertRaisesRegex(Temporary, "backup --new-place"):
+            await self.follow()
+        source = BackupSource(database=server().settings(self.name), objects=self.stored)
+        await BackupRun(source, self.repository, reactor, lambda *_: None).take_place_back(self.store)
+        await self.copy_message("monday")
+        self.assertTrue((await self.read_progress()).is_current)
