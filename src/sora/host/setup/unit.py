@@ -255,6 +255,12 @@ def _order_after_mounts(place: Path) -> str:
     return f"{_MOUNTS_COMMENT}After={units}\n"
 
 
+def _make_mount_settings(state: Path) -> str:
+    """Return the lines about disks in the server's unit. Below `/var/lib`, `StateDirectory=` requires the mount."""
+    required = f"# It would begin a new database in an empty mount point.\nRequiresMountsFor={_quote_path(state)}\n"
+    return _order_after_mounts(BACKUPS) + ("" if STATE.parent in state.parents else required)
+
+
 def make_package_units() -> dict[str, str]:
     """Return the units of the Debian package by file name."""
     units = make_backup_units(programs=PACKAGE_PROGRAMS) | make_doctor_units(programs=PACKAGE_PROGRAMS)
@@ -276,7 +282,7 @@ def make_unit(
         place=state_setting,
         check=check,
         backups=_BACKUPS_SETTING,
-        mounts=_order_after_mounts(BACKUPS),
+        mounts=_make_mount_settings(state),
         clock=_CLOCK_SETTING,
     )
 
@@ -312,7 +318,7 @@ def is_own_unit(text: str, key_group: str) -> bool:
     ]
     for choice in (True, False):
         server = make_unit(programs=programs, config=config, state=state, checks_reload=choice)
-        former = server.replace(_order_after_mounts(BACKUPS), "").replace(_CLOCK_SETTING, "")
+        former = server.replace(_make_mount_settings(state), "").replace(_CLOCK_SETTING, "")
         former = former.replace(_CONFINEMENT, _CLOCK_PROTECTION + _CONFINEMENT)
         own_texts += [one.replace(lines, "") for one in (server, former) for lines in ("", _BACKUPS_SETTING)]
         for group in (key_group, None):

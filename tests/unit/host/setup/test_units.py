@@ -63,6 +63,10 @@ class BackupUnitTests(CliTestCase):
             text = unit.make_unit(programs=Path("/opt/a b/bin"), config=Path("/etc/c d.toml"), state=state)
             self.assertTrue(unit.is_own_unit(text, "_rspamd"))
 
+    def test_server_unit_requires_the_disk_of_a_state_directory_outside_var_lib(self) -> None:
+        section = unit.make_unit(state=Path("/srv/100% mail")).partition("[Service]")[0]
+        self.assertIn('RequiresMountsFor="/srv/100%% mail"', section.splitlines())
+
     def test_quickstart_recognises_a_server_unit_from_before_the_copying_to_the_backups(self) -> None:
         lines = unit.make_unit().splitlines(keepends=True)
         self.assertIn(f"ReadWritePaths=-{unit.BACKUPS.parent}\n", lines)
