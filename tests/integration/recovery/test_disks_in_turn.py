@@ -92,9 +92,20 @@ class DisksInTurnTests(FollowingCase):
         self.assertEqual((await read_claim(self.copies)).token, (await read_claim(self.stored)).token)
         await self.assert_restorable("monday")
 
-    async def test_host_that_was_restored_from_another_path_waits_until_it_takes_the_place(self) -> None:
+    async def test_host_that_was_restored_from_another_path_continues_the_place(self) -> None:
+        await self.copy_message("monday")
         await self.lose_host()
         await self.restore()
+        await self.follow()
+        await self.copy_message("tuesday")
+        await self.assert_restorable("monday", "tuesday")
+
+    async def test_host_that_was_restored_from_an_older_copy_waits_until_it_takes_the_place(self) -> None:
+        await self.copy_message("lost")
+        self.swap_directories()
+        await self.lose_host()
+        await self.restore()
+        self.swap_directories()
         with self.assertRaisesRegex(Temporary, "backup --new-place"):
             await self.follow()
         source = BackupSource(database=server().settings(self.name), objects=self.stored)

@@ -15,6 +15,8 @@ from sora.storage.postgres.store import PostgresStore
 
 log = Logger()
 
+_GIVEN_UP = "the server goes on without the other history in its former backups, so all webmail sessions have ended"
+
 
 async def identify_store(stored: ObjectStore, *, anew: bool = False) -> str:
     """Return the token of an object store, which gets one if it has none. `anew`: it gets another than its clones."""
@@ -47,7 +49,7 @@ async def end_place_hold(store: PostgresStore) -> Sequence[str]:
     hold = (await store.journal.read_record()).place_hold
     # The previous release also waits for a mere token, and records another text for that.
     is_proven = hold in (PLACE_IS_AHEAD.advice, PLACE_IS_TAKEN.advice, PLACE_IS_IN_USE.advice)
-    warnings = await give_up_later_changes(store) if is_proven else ()
+    warnings = [_GIVEN_UP, *await give_up_later_changes(store)] if is_proven else []
     await store.journal.forget_place_check()
     return warnings
 

@@ -246,7 +246,7 @@ async def compare_with_place(
     if newest is None:
         # Without positions, the claim keeps a replaced host from adding backups. It stops no server.
         has_other_changes = signs is None and not is_owner
-    elif str(newest.position) in own or await stored.read_size(newest.key) is not None:
+    elif str(newest.position) in own or await _has_segment(stored, newest):
         has_other_changes = False
     elif is_owner and newest.position.number <= claim.number:
         # The claim has brought these segments in, or has given them up.
@@ -261,6 +261,12 @@ async def compare_with_place(
         return PLACE_IS_TAKEN
     head = await find_newest_segment(stored)
     return PLACE_IS_AHEAD if head is None or await copies.read_size(head.key) is not None else PLACE_HAS_PARTED
+
+
+async def _has_segment(stored: ObjectStore, segment: SegmentName) -> bool:
+    """Return whether an object store has a segment, or was restored from it."""
+    origin = segment.position.make_key(names.ORIGINS_PREFIX)
+    return await stored.read_size(segment.key) is not None or await stored.read_size(origin) is not None
 
 
 async def _has_passed(stored: ObjectStore, segment: SegmentName) -> bool:

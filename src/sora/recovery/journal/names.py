@@ -8,6 +8,7 @@
     journal/alive                            the sign of life of the previous release
     journal/owner                            the claim to a place of backups (`claims.py`)
     journal/claims/NUMBER                    a later claim, if the store refuses to overwrite that one
+    journal/origins/NUMBER-TOKEN             empty: the last segment of backups that were restored without a claim
 
 Numbers rise across all timelines. Each has a slash before its last three digits, so that directories stay small.
 Moments are milliseconds since 1970, and never fall. They serve only for `--at`, and to let old points expire.
@@ -26,6 +27,7 @@ PARTS_PREFIX: Final = f"{JOURNAL_PREFIX}parts/"
 KEYS_PREFIX: Final = f"{JOURNAL_PREFIX}keys/"
 SIGNS_PREFIX: Final = f"{JOURNAL_PREFIX}signs/"
 CLAIMS_PREFIX: Final = f"{JOURNAL_PREFIX}claims/"
+ORIGINS_PREFIX: Final = f"{JOURNAL_PREFIX}origins/"
 ALIVE_KEY: Final = f"{JOURNAL_PREFIX}alive"
 OWNER_KEY: Final = f"{JOURNAL_PREFIX}owner"
 

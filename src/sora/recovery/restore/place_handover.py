@@ -8,10 +8,11 @@ from sora.core.errors import Corrupt, SoraError
 from sora.recovery.backup.ownership import claim_place
 from sora.recovery.journal.comparison import PLACE_IS_TAKEN, SAME, HistoryRelation, compare_with_place
 from sora.recovery.journal.listing import JournalListing, find_newest_segment, list_bases, list_journal
+from sora.recovery.journal.names import ORIGINS_PREFIX
 from sora.recovery.journal.replay import JournalReader
 from sora.recovery.journal.signs import is_writer_alive
 from sora.recovery.restore.host import RestoreHost
-from sora.recovery.restore.saved_states import ReadableBackup
+from sora.recovery.restore.saved_states import ReadableBackup, SavedState
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.postgres.store import PostgresStore
 
@@ -69,6 +70,14 @@ class PlaceHandover:
             header, _ = await reader.read_entry(own.segments[max(own.segments)].key)
             return header.database == self._backup.database
         return True
+
+    async def record_origin(self, state: SavedState) -> None:
+        """Record that a state has all segments of the place, which may later be mounted as the server's own."""
+        number = state.facts.journal_number if isinstance(state, ReadableBackup) else state.point.position.number
+        if isinstance(state, ReadableBackup) or state.is_copy:
+            with suppress(SoraError):
+                if (newest := await find_newest_segment(self._copies)) and newest.position.number <= number:
+                    await self._stored.put(newest.position.make_key(ORIGINS_PREFIX), b"")
 
     async def claim_place(self, store: PostgresStore) -> list[str]:
         """Make the restored database the owner. Returns a warning if that fails."""

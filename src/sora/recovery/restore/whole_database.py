@@ -249,8 +249,13 @@ class DatabaseRestore:
         warnings: list[str] = []
 
         async def claim_place() -> None:
-            if self._chosen is not None and self._wishes.is_own_place:
-                warnings.extend(await PlaceHandover(host, self._chosen.source, self._stored).claim_place(store))
+            if self._chosen is None:
+                return
+            handover = PlaceHandover(host, self._chosen.source, self._stored)
+            if self._wishes.is_own_place:
+                warnings.extend(await handover.claim_place(store))
+            else:
+                await handover.record_origin(step.state)
 
         await identify_store(self._stored)
         run = TakeOver(host, host.make_site(store, host.read_bodies_in(self._stored)), options, step.later_mail)
