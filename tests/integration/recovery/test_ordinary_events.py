@@ -3,16 +3,18 @@
 import os
 import shutil
 import socket
+import subprocess
 import tempfile
 from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.integration.recovery.small_host import SmallHost
-from tests.support.blocking_clients import BlockingJmapClient, request, send_by_lmtp
+from tests.support.blocking_clients import BlockingJmapClient, make_basic_header, request, send_by_lmtp
 from tests.support.long import long_test
 from tests.support.needs import require
 from tests.support.smtp_sink import SmtpSink
+from tests.support.waiting import wait_until
 
 ANN = "ann@example.org"
 PASSWORD = "a secret of some length"
@@ -36,7 +38,8 @@ class SmallHostCase(SynchronousTestCase):
         page = {"Host": "localhost", "Origin": "http://localhost", "Sec-Fetch-Site": "same-origin"}
         form = {"address": ANN, "password": PASSWORD, "stay": True}
         cookie = request(self.host.web, "POST", "/webmail/session", page, form)[2]["Set-Cookie"].partition(";")[0]
-        self.jmap = BlockingJmapClient(self.host.web, page | {"Cookie": cookie})
+        self.session = page | {"Cookie": cookie}
+        self.jmap = BlockingJmapClient(self.host.web, self.session)
 
     def deliver(self, subject: str, text: str = "Hello") -> None:
         message = f"Subject: {subject}\r\n\r\n{text}\r\n".encode()
@@ -130,6 +133,32 @@ class OrdinaryEventTests(SmallHostCase):
         self.assertIn("has jumped", self.host.run_command("doctor", "clock", may_fail=True))
         self.host.run_command("confirm-clock")
         self.assertNotIn("has jumped", self.host.run_command("doctor", "clock", may_fail=True))
+
+
+class LatePlaceTests(SmallHostCase):
+    def try_session_and_password(self) -> list[int]:
+        proofs = self.session, make_basic_header(ANN, PASSWORD)
+        return [request(self.host.web, "GET", "/.well-known/jmap", proof)[0] for proof in proofs]
+
+    def test_sign_ins_of_a_snapshot_stop_when_its_place_answers_although_they_are_cached(self) -> None:
+        host = self.host
+        self.start_with_session()
+        host.run_command("backup")
+        host.stop()
+        subprocess.run(["cp", "-a", host.state, host.folder / "snapshot"], check=True)
+        host.start()
+        self.deliver("later")
+        host.wait_for_copy()
+        host.stop()
+        shutil.rmtree(host.state)
+        (host.folder / "snapshot").rename(host.state)
+        host.unplug_disk("late")
+        host.start()
+        self.assertEqual(self.try_session_and_password(), [200, 200])
+        host.plug_in_disk("late")
+        wait_until(lambda: self.try_session_and_password() == [503, 503], "the hold of sign-ins")
+        host.run_command("backup", "--new-place")
+        self.assertEqual(self.try_session_and_password(), [401, 200])
 
 
 class FailureReportTests(SmallHostCase):

@@ -219,7 +219,8 @@ class MailListeners(ProxyListeners):
             case AccountFeedEvent(account):
                 self._forget_sign_ins(account)
             case ManyAccountsChanged():
-                self.authenticator.count_account_change()
+                # The database may have begun to wait, and cached sign-ins would not pass its gate.
+                self._forget_sign_ins(None)
             case SearchTextChanged(mailbox, uid):
                 self.services.searcher.forget_text(mailbox, uid)
             case DescriptionsChanged(mailbox):

@@ -451,7 +451,7 @@ class PostgresJournal(SqlStore):
 
     async def end_sign_ins(self) -> None:
         """End the sessions and push subscriptions, which users may have ended in another copy of the database."""
-        await self._change(END_SIGN_INS)
+        await self._change(f"{END_SIGN_INS}; SELECT {_ANNOUNCE}")
 
     async def take_over(self, number: int, *, moment: float | None = None) -> None:
         """End a restore to a `moment`, and let the next segment begin a timeline after the segment `number`."""
