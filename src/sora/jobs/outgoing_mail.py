@@ -39,6 +39,7 @@ from sora.core.errors import (
     Temporary,
 )
 from sora.core.events import OUTGOING_QUEUE
+from sora.jobs.waiting_reports import WaitingMailReporter
 from sora.jobs.worker import BackgroundWorker, compute_backoff
 from sora.mail.delivery.delivery_journal import DeliveryJournal
 from sora.mail.delivery.local_reports import ReportRouter
@@ -95,10 +96,6 @@ LIMIT_PAUSE: Final = 300.0
 MEMBER_PAUSE_MIN: Final = 1.0
 MEMBER_PAUSE_MAX: Final = 60.0
 """Seconds between attempts for a copy that waits for a move or for another cell. They grow with its age."""
-_HOLD_TEXT: Final = (
-    "The server was restored, and cannot tell whether this message had already been sent or cancelled."
-    " If the recipient still needs it, please send it again."
-)
 
 
 class OutgoingMailSender(BackgroundWorker):
@@ -132,7 +129,7 @@ class OutgoingMailSender(BackgroundWorker):
         self._outbox = outbox
         self._gate = gate
         self._reports = reports
-        self._reported_holds: set[int] = set()
+        self._waiting_reporter = WaitingMailReporter(outbox, bodies, self._report_once)
         self._trail = trail
         self._carrier = carrier
         self._spam_trainer = spam_trainer
@@ -287,16 +284,9 @@ class OutgoingMailSender(BackgroundWorker):
         metrics.RELAY_QUEUE.labels("failed").set(backlog.failed)
         metrics.RELAY_OLDEST.set(backlog.oldest)
         if backlog.failed:
-            await self._report_held_mail()
-
-    async def _report_held_mail(self) -> None:
-        """Tell the authors of the messages that a restore has stopped."""
-        held = set(await self._outbox.list_held_submissions())
-        for id in sorted(held - self._reported_holds):
-            if (mail := await self._outbox.find_message(id)) is not None and is_failure_report_wanted(mail):
-                content = await self._read_content(mail) or mail.head
-                await self._report_once(mail, content, DeliveryFailure(_HOLD_TEXT, "5.3.0"), is_final=True)
-        self._reported_holds = held
+            await self._waiting_reporter.report_holds()
+        if backlog.pending or backlog.processing:
+            await self._waiting_reporter.report_delays(now)
 
     # ------------------------------------------------------------ one message
 

@@ -426,6 +426,44 @@ class LocalReportTests(RelayTestCase):
         self.assertIn(b"was restored", self.stored[0][1])
         self.successResultOf(self.store.outbox.retry([scheduled.id]))
         self.assertEqual([one.next_at for one in self.queue()], [scheduled.next_at])
+        self.pass_hours(3)
+        self.assertEqual(len(self.stored), 1)
+
+    def pass_hours(self, hours: int) -> None:
+        self.clock.pump([3_600, 0] * hours)
+
+    def test_author_is_told_once_of_a_message_that_waits_for_the_relay_and_it_still_leaves(self) -> None:
+        accept, self.carrier.answer = self.carrier.answer, lambda _: fail(CarrierUnreachable("535 wrong password"))
+        self.submit()
+        self.pass_hours(3)
+        self.make()
+        self.pass_hours(3)
+        self.assertEqual(self.list_readers(), ["a@example.org"])
+        self.assertIn(b"Action: delayed", self.stored[0][1])
+        self.carrier.answer = accept
+        self.pass_hours(1)
+        self.assertEqual(self.queue(), [])
+
+    def test_author_is_told_of_a_message_whose_body_cannot_be_read(self) -> None:
+        self.add(reason=OutgoingReason.SUBMISSION, sender="a@example.org", body=new_body(message("x"), staged=False))
+        self.pass_hours(3)
+        self.assertEqual(self.list_readers(), ["a@example.org"])
+
+    def test_relay_that_starts_late_after_a_weekend_causes_no_report(self) -> None:
+        self.carrier.answer = lambda _: fail(CarrierUnreachable("down"))
+        self.submit()
+        self.relay.stopService()
+        self.clock.advance(62 * 3_600)
+        self.make()
+        self.clock.pump([60] * 5)
+        self.assertEqual((len(self.queue()), self.stored), (1, []))
+
+    def test_text_of_a_report_tells_the_author_the_subject(self) -> None:
+        self.carrier.answer = lambda _: fail(CarrierRefused("550 nobody"))
+        head = b"From: a@example.org\r\nSubject: =?utf-8?q?Gr=C3=BC=C3=9Fe=0Aan?= Oma\r\n\r\n"
+        self.add(reason=OutgoingReason.SUBMISSION, sender="a@example.org", head=head)
+        text = message_from_bytes(self.stored[0][1], policy=policy.default).get_payload(0).get_content()
+        self.assertIn("Its subject: Grüße an Oma", text)
 
 
 class MemberCopyTests(RelayTestCase):

@@ -365,6 +365,7 @@ def write_report(
         "",
         f"    {trouble.text}",
         "",
+        *_describe_submission(mail, content),
     )
     parts = (
         _write_part("text/plain; charset=utf-8", _join_lines(text)),
@@ -383,6 +384,12 @@ def write_report(
         recipient=mail.sender,
         head=_join_lines(head) + body,
     )
+
+
+def _describe_submission(mail: OutgoingMessage, content: bytes) -> tuple[str, ...]:
+    """Return lines that tell the author which message is meant. Mail programs show its header only as an attachment."""
+    subject = _get_first_value(ScriptMessage(content), "subject") if mail.reason is OutgoingReason.SUBMISSION else ""
+    return (f"Its subject: {' '.join(subject[:_SUBJECT_MAX].split())}", "") if subject else ()
 
 
 def _hide_forward_target(mail: OutgoingMessage, trouble: DeliveryFailure) -> tuple[OutgoingMessage, DeliveryFailure]:

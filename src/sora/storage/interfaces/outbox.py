@@ -238,6 +238,9 @@ class OutgoingQueue(Protocol):
     def list_held_submissions(self) -> "Deferred[list[int]]":
         """Return the messages of users that have failed with `HOLD_REASON`."""
 
+    def list_delayed_submissions(self) -> "Deferred[list[int]]":
+        """Return the messages of users that wait after an error; of several recipients only the last."""
+
     def give_up(self, id: int, error: str, report: NewOutgoing | None = None) -> "Deferred[None]":
         """Give up a message and queue its report, in one transaction. Does nothing if it was already given up."""
 

@@ -51,6 +51,10 @@ SELECT a.address, x.permanent_id::text
 _HELD: Final = SqlStatement(
     f"SELECT id FROM outbox WHERE failed_at IS NOT NULL AND reason = 'submission' AND error = '{HOLD_REASON}'"
 )
+_DELAYED: Final = SqlStatement(f"""
+SELECT max(id) FROM outbox WHERE failed_at IS NULL AND reason = 'submission' AND error <> '{HOLD_REASON}'
+ GROUP BY coalesce(submission_id, -id)
+""")
 
 _DOUBT_END: Final = "doubted_at + interval '9 minutes'"
 _DOUBTED: Final = f"(SELECT unnest(doubted_mail) FROM journal_watch WHERE now() BETWEEN doubted_at AND {_DOUBT_END})"
@@ -353,6 +357,10 @@ class PostgresOutbox:
     @returns_deferred
     async def list_held_submissions(self) -> list[int]:
         return [id for (id,) in await self._database.fetch(_HELD)]
+
+    @returns_deferred
+    async def list_delayed_submissions(self) -> list[int]:
+        return [id for (id,) in await self._database.fetch(_DELAYED)]
 
     @returns_deferred
     async def give_up(self, id: int, error: str, report: NewOutgoing | None = None) -> None:
