@@ -452,7 +452,8 @@ def _decode_segment(name: str) -> str:
 
 def _delete_stale_files(arriving: Path) -> None:
     """Delete temporary files that were left by a crash. Younger ones may belong to another process."""
-    oldest = time.time() - _TEMPORARY_AGE_MAX
+    # The clock of a file server may be behind ours.
+    oldest = min(time.time(), arriving.stat().st_mtime) - _TEMPORARY_AGE_MAX
     for name in _list_folder(arriving):
         file = arriving / name
         with suppress(FileNotFoundError):

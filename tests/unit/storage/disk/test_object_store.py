@@ -197,6 +197,14 @@ class DirectoryTests(unittest.TestCase):
         self.assertEqual(os.listdir(arriving), ["young"])
         self.assertEqual([key for key, _, _ in await self.store.list_keys()], ["a"])
 
+    async def test_disk_store_keeps_the_file_of_another_writer_on_a_disk_whose_clock_is_behind(self) -> None:
+        (arriving := self.path / "arriving").mkdir(parents=True)
+        (arriving / "other").write_bytes(b"half")
+        for path in (arriving / "other", arriving):
+            os.utime(path, (1_000_000, 1_000_000))
+        await self.store.put("a", b"")
+        self.assertEqual(os.listdir(arriving), ["other"])
+
     async def test_disk_store_refuses_a_key_that_is_too_long_for_a_file_name(self) -> None:
         with self.assertRaises(ObjectStoreUnavailable):
             await self.store.put("x" * 300, b"")
