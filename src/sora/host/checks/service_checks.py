@@ -386,11 +386,11 @@ async def _check_outbox(service: ExaminedService) -> list[DoctorFinding]:
     if service.storage is None:
         return [NO_DATABASE]
     findings = []
+    step = f"{service.format_command('relay list --status failed')} lists it; then `relay show`, `retry` or `delete`"
     if unreturned := (await service.storage.store.outbox.count_backlog()).unreturned:
-        step = (
-            f"{service.format_command('relay list --status failed')} lists it; then `relay show`, `retry` or `delete`"
-        )
         findings.append(make_warning(f"mail could neither be forwarded nor returned, and is kept ({unreturned})", step))
+    if held := await service.storage.store.outbox.list_held_submissions():
+        findings.append(make_warning(f"a restore has stopped mail that may have left already ({len(held)})", step))
     now = service.clock.seconds()
     for destination in await service.storage.store.outbox.list_destinations():
         if destination.failing_since is None:

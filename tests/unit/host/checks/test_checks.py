@@ -17,6 +17,8 @@ from sora.host.setup.sender_rewriting import REVERSE_MAP
 from sora.recovery.backup.disks import PlaceDistance
 from sora.storage.interfaces.backups import BackupRecord
 from sora.storage.interfaces.journal import JournalRecord
+from sora.storage.interfaces.outbox import HOLD_REASON, OutgoingReason
+from tests.contract.outbox import outgoing
 from tests.unit.host.checks.healthy_service import ADDRESS, CONFIG, GIB, HOST, DoctorTestCase
 
 WARNING = RemarkSeverity.WARNING
@@ -159,6 +161,13 @@ class OutgoingMailTests(DoctorTestCase):
     def test_doctor_reports_a_relay_that_refuses_connections(self) -> None:
         self.successResultOf(self.storage.store.outbox.record_relay_state("Connection refused", 5.0))
         self.assert_next_step("relay retry --all", about="the relay accepts no mail: Connection refused")
+
+    def test_doctor_warns_of_mail_that_a_restore_has_stopped(self) -> None:
+        outbox = self.storage.store.outbox
+        self.successResultOf(outbox.add([outgoing(reason=OutgoingReason.SUBMISSION)]))
+        [mail] = self.successResultOf(outbox.list_messages())
+        self.successResultOf(outbox.give_up(mail.id, HOLD_REASON))
+        self.assert_next_step("relay list --status failed", about="a restore has stopped", severity=WARNING)
 
     def test_doctor_warns_about_old_mail_in_the_postfix_queue(self) -> None:
         long_ago = self.clock.seconds() - 7200
