@@ -5,6 +5,7 @@ import shutil
 from twisted.internet import reactor
 
 from sora.core.errors import Temporary
+from sora.recovery.backup import follower
 from sora.recovery.backup.create import BackupRun, BackupSource
 from sora.recovery.journal.claims import read_claim
 from sora.recovery.journal.listing import expire_journal
@@ -43,6 +44,14 @@ class DisksInTurnTests(FollowingCase):
         job._next_period, job._idle_periods = 1.0, 0
         for _ in range(2):
             await job.step()
+        await self.assert_restorable("monday")
+
+    async def test_stopping_server_brings_a_disk_up_to_date_that_has_just_been_changed(self) -> None:
+        await self.deliver("monday", is_uploaded=True)
+        await self.follow(job := self.make_follower())
+        self.swap_directories()
+        self.patch(follower, "_STOP_TIME_MAX", 60.0)
+        await job.stopService()
         await self.assert_restorable("monday")
 
     async def restore_snapshot_after_both_disks_have_gone_on(self, *, from_last_disk: bool) -> None:

@@ -290,7 +290,10 @@ class BackupFollower(BackgroundWorker):
     async def _run_last_round(self, stopped: "Deferred[None]") -> None:
         async def finish() -> None:
             await self.step()
-            if self._next_period:
+            if self._next_period and not await self._check.signs.renew_sign(0.0):
+                # The disk was changed since the last sign.
+                self._next_survey = 0.0
+                await self.step()
                 await self._check.signs.renew_sign(0.0)
 
         await stopped
