@@ -16,6 +16,8 @@ BY = Actor(None, "user@example.com", "imap", "s1")
 class RecoveryTests(CliTestCase):
     """Restoring deleted messages, mailboxes and accounts."""
 
+    partial_outcome = "incomplete (207)"
+
     def setUp(self) -> None:
         super().setUp()
         self.create()
@@ -67,7 +69,7 @@ class RecoveryTests(CliTestCase):
         self.assertEqual(self.command("messages", "restore", USER, "1.2")[0], "1 message of INBOX: restored\n")
         out, err = self.command("messages", "restore", USER, "1.1", "1.2")
         self.assertEqual((out, "1 of them cannot be restored" in err), ("1 message of INBOX: restored\n", True))
-        self.assertIn("incomplete (207)", self.run_ok("audit", "--action", "messages restore", "--limit", "1"))
+        self.assertIn(self.partial_outcome, self.run_ok("audit", "--action", "messages restore", "--limit", "1"))
         self.assertEqual(self.held("INBOX"), 2)
         _, err = self.command("messages", "restore", USER, "--mailbox", "INBOX", code=1)
         self.assertIn("there is nothing to restore: deleted mail is kept for 14d, and can be restored once", err)
@@ -150,7 +152,9 @@ class RecoveryTests(CliTestCase):
 
 @long_test
 class RemoteRecoveryTests(RecoveryTests, RemoteCliTestCase):
-    """Recovery commands through the HTTP API."""
+    """Recovery commands through the HTTP API, whose records have the status of its answer."""
+
+    partial_outcome = "ids=1:1,1:2 (200)"
 
 
 @long_test
