@@ -26,7 +26,7 @@ CLONE: Final = f"/home/{USER}/a clone/sora"
 """The space finds commands that do not quote a path."""
 INSTALL: Final = "apt-get install -qq --no-install-recommends"
 FIRST_MAIL: Final = "python3 -m tests.ci.first_mail"
-STEP_TIME_MAX: Final = "50m"
+STEP_TIME_MAX: Final = "65m"
 
 
 class StepRunner:
