@@ -239,10 +239,17 @@ class IntrospectedTokenVerifier:
         if answer.get("iss", required_claims.issuer) != required_claims.issuer:
             raise TokenRefused("the token is of another issuer")
         audience = set(_split_words(answer.get("aud")))
-        if required_claims.audience:
+        client = answer.get("client_id")
+        if not audience and client is not None:
+            # Authelia's tokens have no audience by default. Their client tells the application.
+            if client not in (self._client[0], *required_claims.audience):
+                raise TokenRefused(
+                    f"the token is meant for someone else: oauth.audience lacks its client {client!r:.200}"
+                )
+        elif required_claims.audience:
             if audience.isdisjoint(required_claims.audience):
                 raise TokenRefused("the token is meant for someone else")
-        elif audience and self._client[0] not in (*audience, answer.get("client_id")):
+        elif audience and self._client[0] not in (*audience, client):
             raise TokenRefused("the token is meant for someone else; if its aud means this server, set oauth.audience")
         begins = answer.get("nbf")
         if isinstance(begins, int | float) and begins > self._now() + required_claims.clock_skew:

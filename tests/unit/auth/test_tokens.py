@@ -309,6 +309,14 @@ class IntrospectedTokensTests(TokensCase):
         self.assertIn("set oauth.audience", self.refused("for the wiki"))
         self.assertEqual(self.good("for us"), self.good("our own"))
 
+    def test_token_without_an_audience_is_judged_by_its_client(self) -> None:
+        for client in ("wiki", "roundcube", CLIENT[0]):
+            self.issuer.active[client] = {"email": NAME, "client_id": client}
+        self.assertIn("lacks its client 'roundcube'", self.refused("roundcube"))
+        self.tokens = self.make_verifier(audience=("roundcube",))
+        self.assertIn("lacks its client 'wiki'", self.refused("wiki"))
+        self.assertEqual(self.good("roundcube"), self.good(CLIENT[0]))
+
     def test_token_introspection_fails_temporarily_while_the_issuer_is_down(self) -> None:
         self.issuer.away = "no route"
         self.failureResultOf(start(self.tokens.verify("good")), IssuerUnavailable)
