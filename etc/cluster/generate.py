@@ -1,7 +1,7 @@
-"""Writes the files of each host of a cell: `python3 generate.py cluster.toml OUTPUT`. It needs `openssl`.
+"""Writes the files of each host of a cell: `python3 generate.py cluster.toml OUTPUT [FIRST]`. It needs `openssl`.
 
 OUTPUT gets a folder for each host. It also keeps the secrets and the certificate authority, so that the files of a
-later run work together with those of an earlier one.
+later run work together with those of an earlier one. For a further cell, FIRST is the OUTPUT of the first one.
 """
 
 import ipaddress
@@ -32,12 +32,16 @@ SECRETS = (
 CERTIFICATE_DAYS = 3650
 
 
-def generate_files(values: dict[str, Any], output: Path) -> None:
+def generate_files(values: dict[str, Any], output: Path, first: Path | None = None) -> None:
     """Write the files of all hosts. Raises `ValueError` and `KeyError` for wrong and missing values."""
     hosts = values["hosts"]
     check_hosts(hosts, values["network"])
     output.mkdir(mode=0o700, parents=True, exist_ok=True)
-    databases, members = hosts["database"], {**hosts["node"], **hosts["proxy"]}
+    if first is not None:
+        share_authority(first / "secrets", output / "secrets")
+    # The proxies belong to the first cell.
+    roles = ROLES if first is None else ("database", "node")
+    databases, members = hosts["database"], hosts["node"] | (hosts["proxy"] if first is None else {})
     shared = {
         "trusted_proxies": list(hosts["proxy"].values()),
         **values,
@@ -48,7 +52,7 @@ def generate_files(values: dict[str, Any], output: Path) -> None:
         "etcd_peers": ",".join(f"{name}=https://{ip}:{values['etcd_peer_port']}" for name, ip in databases.items()),
         "cluster_peers": [f"{address}:{values['cluster_port']}" for address in members.values()],
     }
-    for role in ROLES:
+    for role in roles:
         for host, address in hosts[role].items():
             own = {"host": host, "address": address}
             for name, value in shared.items():
@@ -57,6 +61,13 @@ def generate_files(values: dict[str, Any], output: Path) -> None:
             issue_certificate(output, host, address, is_client=role == "database")
             for template in (TEMPLATES / role).iterdir():
                 write_private_file(output / host / template.name, Template(template.read_text()).substitute(own))
+
+
+def share_authority(first: Path, own: Path) -> None:
+    """Give a further cell the first one's API key, and its certificate authority, which the proxies trust."""
+    own.mkdir(mode=0o700, exist_ok=True)
+    for name in ("ca.pem", "ca.key", "api_key"):
+        write_private_file(own / name, (first / name).read_text())
 
 
 def check_hosts(hosts: dict[str, dict[str, str]], network: str) -> None:
@@ -123,10 +134,10 @@ def write_private_file(path: Path, text: str) -> None:
 
 def main(arguments: list[str]) -> str | None:
     """Run the command, and return its error."""
-    if len(arguments) != 2:
+    if len(arguments) not in (2, 3):
         return __doc__
     try:
-        generate_files(tomllib.loads(Path(arguments[0]).read_text()), Path(arguments[1]))
+        generate_files(tomllib.loads(Path(arguments[0]).read_text()), *map(Path, arguments[1:]))
     except KeyError as error:
         return f"{arguments[0]}: {error} is missing"
     except (OSError, ValueError) as error:

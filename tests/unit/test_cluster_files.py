@@ -36,6 +36,14 @@ class ClusterFileTests(unittest.SynchronousTestCase):
         self.assertEqual((self.output / "node2/sora.toml").read_text(), node)
         self.assertEqual((self.output / "db1/ca.pem").read_text(), authority)
 
+    def test_further_cell_shares_the_authority_and_the_proxies_of_the_first(self) -> None:
+        require("openssl")
+        first, second = self.output / "first", self.output / "second"
+        generate_files(self.values, first)
+        generate_files(self.values, second, first)
+        self.assertEqual((second / "node1/ca.pem").read_text(), (first / "proxy1/ca.pem").read_text())
+        self.assertFalse((second / "proxy1").exists())
+
     def test_patroni_template_sets_wal_keep_size_to_the_documented_20_gb(self) -> None:
         self.assertIn(" wal_keep_size: 20GB\n", (TEMPLATES / "database/patroni.yml").read_text())
 
