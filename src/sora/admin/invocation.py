@@ -170,14 +170,23 @@ class Invocation:
             self._configuration = configuration.with_state_directory(self.state, self.find_config())
         return self._configuration
 
-    def run_with_storage(self, work: "Callable[[CommandStorage, Reactor], Work[T]]", *, waits: bool = False) -> T:
+    def run_with_storage(
+        self,
+        work: "Callable[[CommandStorage, Reactor], Work[T]]",
+        *,
+        waits: bool = False,
+        prepare: "Callable[[Reactor], Work[None]] | None" = None,
+    ) -> T:
         """Open the storage, run `work` and close the storage. An expected error ends the command with its text.
 
-        `waits`: the command is long, and waits through outages of the object store.
+        `waits`: the command is long, and waits through outages of the object store. `prepare` runs before the
+        database is opened and migrated.
         """
         self.load_configuration()
 
         async def main(reactor: "Reactor") -> T:
+            if prepare is not None:
+                await prepare(reactor)
             storage = await self._open_storage(reactor)
             try:
                 if waits:

@@ -99,7 +99,7 @@ def _check_certificates(configuration: Configuration) -> Iterator[ConfigurationR
             server.tls
             and (tls.cert_file is None or not tls.enabled)
             and configuration.active_letsencrypt is None
-            and not _is_local_only(configuration, server.name)
+            and not is_local_only(configuration, server.name)
         ):
             yield _make_warning(
                 f"servers.{server.name}", "no certificate is configured: clients will not trust the generated one"
@@ -259,7 +259,8 @@ def _find_obstacle(directory: Path) -> str | None:
 # ------------------------------------------------------------ exposure
 
 
-def _is_local_only(configuration: Configuration, name: str) -> bool:
+def is_local_only(configuration: Configuration, name: str) -> bool:
+    """Tell whether a server listens only on this host."""
     address = configuration.servers[name].listen_address
     return isinstance(address, UnixAddress) or is_local_host(address.host)
 
@@ -282,7 +283,7 @@ def _check_trusted_networks(configuration: Configuration) -> Iterator[Configurat
 
 def _check_exposure(configuration: Configuration) -> Iterator[ConfigurationRemark]:
     for server in configuration.list_started_servers():
-        public = server.type in MAIL and not _is_local_only(configuration, server.name)
+        public = server.type in MAIL and not is_local_only(configuration, server.name)
         if public and configuration.insecure_auth(server) and not server.tls:
             yield _make_warning(f"servers.{server.name}", "passwords may be sent in the clear (insecure_auth)")
         if server.type == HTTP_API and server.api_key is not None and is_example_key(server.api_key.reveal()):

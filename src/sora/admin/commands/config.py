@@ -1,8 +1,9 @@
 """`sora-admin config`: checks and shows the configuration."""
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import attrs
@@ -19,7 +20,9 @@ from sora.config.setting import NestedTable, list_settings
 from sora.core.errors import ConfigurationInvalid, ObjectStoreUnavailable, SoraError
 
 if TYPE_CHECKING:
+    from sora.aio import Reactor
     from sora.app.command_storage import CommandStorage
+    from sora.host.configuration_check import ConfigurationRemark
 
 
 @click.group()
@@ -35,12 +38,13 @@ def config() -> None:
 @json_option
 @pass_invocation
 def check(invocation: Invocation, *, connect: bool, as_json: bool) -> None:
-    """Check everything that can be checked without starting the server.
+    """Check everything that can be checked without starting the server, and name the steps of an upgrade.
 
     Exit code 2 if something is wrong.
     """
     from sora.config.host_role import find_host_role
     from sora.host.configuration_check import RemarkSeverity, check_configuration
+    from sora.host.upgrade_steps import inspect_database, list_upgrade_steps, may_have_database
 
     invocation.explain_config()
     remarks: list[dict[str, str]] = []
@@ -50,17 +54,21 @@ def check(invocation: Invocation, *, connect: bool, as_json: bool) -> None:
     except ConfigurationInvalid as error:
         remarks = [{"weight": RemarkSeverity.ERROR.value, "where": "", "text": text} for text in error.complaints]
     else:
-        remarks = [
-            {"weight": remark.weight.value, "where": remark.where, "text": remark.text}
-            for remark in check_configuration(configuration)
-        ]
-    wrong = any(remark_found["weight"] == RemarkSeverity.ERROR.value for remark_found in remarks)
+        remarks = _format_remarks(check_configuration(configuration))
     _print_remarks(remarks, as_json=as_json)
-    if wrong:
-        sys.exit(MISUSED)
+
+    async def check_upgrade(reactor: "Reactor") -> None:
+        former = await inspect_database(configuration, reactor)
+        _print_remarks(_format_remarks(list_upgrade_steps(configuration, former)), as_json=as_json)
+
     text = "the configuration is valid"
-    if connect and (find_host_role(configuration).has_accounts or configuration.cells is not None):
-        _print_remarks(invocation.run_with_storage(_check_stores), as_json=as_json)
+    has_stores = find_host_role(configuration).has_accounts or configuration.cells is not None
+    if not (connect and has_stores):
+        inspect = partial(inspect_database, configuration)
+        former = invocation.run_coroutine(inspect) if may_have_database(configuration) else None
+        _print_remarks(_format_remarks(list_upgrade_steps(configuration, former)), as_json=as_json)
+    if connect and has_stores:
+        _print_remarks(invocation.run_with_storage(_check_stores, prepare=check_upgrade), as_json=as_json)
         text += ", and its stores can be reached"
     elif connect:
         text += "; a proxy has no stores, and `sora-admin backends list` shows what it reaches"
@@ -70,7 +78,12 @@ def check(invocation: Invocation, *, connect: bool, as_json: bool) -> None:
         print_text(text)
 
 
+def _format_remarks(remarks: "Iterable[ConfigurationRemark]") -> list[dict[str, str]]:
+    return [{"weight": remark.weight.value, "where": remark.where, "text": remark.text} for remark in remarks]
+
+
 def _print_remarks(remarks: list[dict[str, str]], *, as_json: bool) -> None:
+    """Print remarks, and end the command if one is an error."""
     from sora.host.configuration_check import RemarkSeverity
 
     for remark in remarks:
@@ -80,6 +93,8 @@ def _print_remarks(remarks: list[dict[str, str]], *, as_json: bool) -> None:
             prefix = f"{remark['where']}: " if remark["where"] else ""
             colour = "red" if remark["weight"] == RemarkSeverity.ERROR.value else "yellow"
             print_text(f"{remark['weight']}: {prefix}{remark['text']}", colour=colour)
+    if any(remark["weight"] == RemarkSeverity.ERROR.value for remark in remarks):
+        sys.exit(MISUSED)
 
 
 async def _check_stores(storage: "CommandStorage", _: object) -> list[dict[str, str]]:

@@ -1,0 +1,119 @@
+"""Finds the steps that an upgrade needs in this installation, while its database still has the former schema."""
+
+import shutil
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from sora.auth.api_key import is_example_key
+from sora.config.letsencrypt import DIRECTORY
+from sora.config.model import Configuration
+from sora.config.servers import HTTP_API
+from sora.core.errors import SoraError
+from sora.host.configuration_check import ConfigurationRemark, RemarkSeverity, is_local_only
+
+if TYPE_CHECKING:
+    from sora.aio import Reactor
+    from sora.storage.postgres.schema.former_release import FormerDatabase
+
+SCHEMA_OF_1_0: Final = 103
+SCHEMA_OF_1_1: Final = 113
+SCHEMA_OF_1_2: Final = 116
+_SPOOL_ROOM: Final = 1 << 30
+_DATABASE_WAIT: Final = 10.0
+
+
+def may_have_database(configuration: Configuration) -> bool:
+    """Tell whether a server has run on this host with a database that can be asked without starting it."""
+    state = configuration.embedded.state
+    try:
+        if not any(state.iterdir()):
+            return False
+        from sora.embedded.postgres import find_running_server
+
+        return configuration.database is not None or find_running_server(state) is not None
+    except (OSError, SoraError):
+        return False
+
+
+async def inspect_database(configuration: Configuration, reactor: "Reactor") -> "FormerDatabase | None":
+    """Return the facts of a configuration's database; None if it is empty or does not answer."""
+    from sora import aio
+    from sora.app.wiring.closers import Closers, close_all
+    from sora.app.wiring.database import find_command_database
+    from sora.storage.postgres.schema.former_release import read_former_database
+
+    closers: Closers = []
+    try:
+        settings = await find_command_database(configuration, reactor, closers)
+        reading = aio.start(read_former_database(settings, reactor, range(SCHEMA_OF_1_0, SCHEMA_OF_1_1)))
+        return await aio.timeout(reading, _DATABASE_WAIT, reactor, TimeoutError)
+    except (SoraError, TimeoutError):
+        return None
+    finally:
+        await close_all(closers)
+
+
+def list_upgrade_steps(configuration: Configuration, former: "FormerDatabase | None") -> Iterator[ConfigurationRemark]:
+    """Yield an error for each change that would lock people out, and a warning for each other step."""
+    yield from _check_introspection(configuration, 0 if former is None else former.schema)
+    if former is None or former.schema >= SCHEMA_OF_1_1:
+        return
+    for server in configuration.list_started_servers(HTTP_API):
+        is_remote = server.allowed_hosts and not is_local_only(configuration, server.name)
+        if is_remote and server.api_key is not None and is_example_key(server.api_key.reveal()):
+            text = "replace this published key before the upgrade, or its clients on other hosts are locked out"
+            yield ConfigurationRemark(RemarkSeverity.ERROR, f"servers.{server.name}.api_key", text)
+    for text in (*_list_data_steps(configuration, former), *_list_host_steps(configuration)):
+        yield ConfigurationRemark(RemarkSeverity.WARNING, "upgrade", text)
+
+
+def _check_introspection(configuration: Configuration, schema: int) -> Iterator[ConfigurationRemark]:
+    """1.1 has begun to compare `aud` with our client, and 1.2 `client_id` where there is no `aud`."""
+    oauth = configuration.oauth
+    url = oauth.introspection_url
+    # Authentik describes only the tokens of the client that asks, and Keycloak's tokens have an `aud`.
+    if oauth.issuer is None or url is None or oauth.audience or "/application/o/introspect" in url:
+        return
+    is_stricter = schema < (SCHEMA_OF_1_1 if "/protocol/openid-connect/" in url else SCHEMA_OF_1_2)
+    yield ConfigurationRemark(
+        RemarkSeverity.ERROR if is_stricter else RemarkSeverity.WARNING,
+        "oauth.audience",
+        f"is missing, so tokens of mail clients are refused unless they are issued to or for {oauth.client_id!r}: "
+        "list their aud, or their client IDs if they have no aud",
+    )
+
+
+def _list_data_steps(configuration: Configuration, former: "FormerDatabase") -> Iterator[str]:
+    if former.schema < SCHEMA_OF_1_0:
+        yield f"the database has schema {former.schema}: follow the manual's page older-versions.md"
+    if former.crossing_lists:
+        yield (
+            f"{', '.join(former.crossing_lists)} will know their members in other domains only by address, because one "
+            "side has its own key or administrator: if these are one firm, link the domains, and follow `doctor`"
+        )
+    if former.has_customers:
+        yield "a customer's domain now loses its keys and quota if you purge its last account and then create another"
+    if former.has_suspended_customers:
+        yield "customers can lift your earlier suspensions: afterwards, activate and suspend these accounts again"
+    if former.has_unpacked_texts and configuration.storage.text_packs is None:
+        yield "the database will be converted to packs, unless storage.packs and storage.text_packs are false"
+    if former.has_large_buffers and configuration.database is None:
+        yield "if memory is short, run `ALTER SYSTEM SET shared_buffers = '32MB'` in the embedded PostgreSQL"
+
+
+def _list_host_steps(configuration: Configuration) -> Iterator[str]:
+    from sora.host.setup import host
+
+    if configuration.cluster.enabled:
+        yield "stop all nodes before the first one is upgraded"
+    if configuration.storage.compression is None:
+        yield "to compress new mail, set storage.compression = true afterwards; earlier versions cannot read it"
+    if (section := configuration.active_letsencrypt) is not None and section.directory_url != DIRECTORY:
+        yield f"certificates that are not from {section.directory_url} will be replaced at once"
+    with suppress(OSError):
+        if shutil.disk_usage(configuration.embedded.state).free < _SPOOL_ROOM:
+            yield f"large messages will wait in {configuration.embedded.state}: make 1 GB of room there"
+    with suppress(SoraError, OSError):
+        if host.has_program("postconf") and host.read_postfix_list("relayhost"):
+            yield "afterwards, run quickstart with --smarthost again, so that refused forwards are not lost"

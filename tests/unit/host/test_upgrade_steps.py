@@ -1,0 +1,53 @@
+"""Tests of the steps that `config check` names before an upgrade."""
+
+from typing import Any
+
+from twisted.trial import unittest
+
+from sora.config.load import parse_configuration
+from sora.host.setup import host
+from sora.host.upgrade_steps import SCHEMA_OF_1_0, SCHEMA_OF_1_1, SCHEMA_OF_1_2, list_upgrade_steps
+from sora.storage.postgres.schema.former_release import FormerDatabase
+
+OAUTH = """
+[oauth]
+issuer = "https://login.example.org"
+client_id = "sora"
+client_secret = "secret"
+introspection_url = "https://login.example.org/{}"
+"""
+KEYCLOAK = OAUTH.format("realms/mail/protocol/openid-connect/token/introspect")
+API = '[servers.http_api]\naddr = "{}:8080"\ntls = true\napi_key = "change-me"\nallowed_hosts = ["10.0.0.1"]\n'
+
+
+class UpgradeStepTests(unittest.SynchronousTestCase):
+    def setUp(self) -> None:
+        self.patch(host, "has_program", lambda name: False)
+
+    def list_steps(self, text: str, schema: int, **facts: Any) -> str:
+        remarks = list_upgrade_steps(parse_configuration(text), FormerDatabase(schema, **facts))
+        return "\n".join(f"{remark.weight.value}: {remark.text}" for remark in remarks)
+
+    def test_only_an_upgrade_that_would_lock_clients_out_fails(self) -> None:
+        for text, failing in (
+            (KEYCLOAK, [SCHEMA_OF_1_0]),
+            (KEYCLOAK + 'audience = ["mail"]', []),
+            (OAUTH.format("application/o/introspect/"), []),
+            (OAUTH.format("api/oidc/introspection"), [SCHEMA_OF_1_0, SCHEMA_OF_1_1]),
+            (API.format(""), [SCHEMA_OF_1_0]),
+            (API.format("127.0.0.1"), []),
+        ):
+            schemas = (SCHEMA_OF_1_0, SCHEMA_OF_1_1, SCHEMA_OF_1_2)
+            self.assertEqual([one for one in schemas if "error:" in self.list_steps(text, one)], failing, text)
+
+    def test_step_is_named_only_where_it_applies(self) -> None:
+        for facts, words in (
+            ({"crossing_lists": ["all@example.org"]}, "all@example.org"),
+            ({"has_customers": True}, "last account"),
+            ({"has_suspended_customers": True}, "suspensions"),
+            ({"has_unpacked_texts": True}, "packs"),
+            ({"has_large_buffers": True}, "shared_buffers"),
+        ):
+            self.assertIn(words, self.list_steps("", SCHEMA_OF_1_0, **facts))
+            self.assertNotIn(words, self.list_steps("", SCHEMA_OF_1_0))
+            self.assertEqual(self.list_steps("", SCHEMA_OF_1_1, **facts), "")
