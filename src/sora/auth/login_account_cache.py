@@ -60,8 +60,11 @@ class LoginAccountCache:
         return self._read_login(address).addCallback(partial(self._cache_login, address, self._change_count))
 
     def _cache_login(self, address: str, changes: int, found: LoginAccount | None) -> LoginAccount | None:
+        # The notice of a lock's end arrives a moment after the command has returned.
+        if found is None or found.is_unreviewed or found.lock_notice:
+            return found
         # A change that was announced during the query may not be in its result.
-        if found is not None and not found.is_unreviewed and changes == self._change_count and self._is_feed_current():
+        if changes == self._change_count and self._is_feed_current():
             self._drop_address(address)
             self._cached_logins[address] = (
                 self._clock() + min(CACHE_TTL, found.expires_in, found.paused_for or CACHE_TTL),
