@@ -187,9 +187,9 @@ class SubmissionsContract(StoreContract):
         """Count recipients towards the account's limit."""
         await self.store.submissions.count_recipients(self.account, messages, hourly_max=hourly_max)
 
-    async def test_all_kinds_of_outgoing_mail_of_an_account_count_towards_one_hourly_limit(self) -> None:
+    async def test_submissions_receipts_and_mail_through_postfix_count_towards_one_hourly_limit(self) -> None:
         await self.submit(TO, hourly_max=4)
-        receipts = [outgoing(TO, account=self.account), outgoing(CC, account=self.account)]
+        receipts = [outgoing(one, account=self.account, reason=OutgoingReason.SUBMISSION) for one in (TO, CC)]
         await self.store.submissions.submit_receipts(self.account, receipts, hourly_max=4)
         with self.assertRaises(LimitReached):
             await self.store.submissions.submit_receipts(self.account, receipts, hourly_max=4)
@@ -202,7 +202,8 @@ class SubmissionsContract(StoreContract):
 
     async def test_queued_message_counts_only_once_towards_the_hourly_sending_limit(self) -> None:
         await self.submit(TO, hourly_max=2)
-        receipt = outgoing(account=self.account, once=RememberedKey(self.account, b"k" * 32, 60.0))
+        once = RememberedKey(self.account, b"k" * 32, 60.0)
+        receipt = outgoing(account=self.account, reason=OutgoingReason.SUBMISSION, once=once)
         for _ in range(2):
             await self.store.submissions.submit_receipts(self.account, [receipt], hourly_max=2)
         ids = [mail.id for mail in await self.store.outbox.list_messages()]

@@ -1,7 +1,7 @@
 """The caller of an administration operation with its access rights, and the services that operations use."""
 
 import time
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
@@ -85,6 +85,9 @@ class CellServices(Protocol):
 
     async def list_services(self, domain: str | None) -> "list[ApiServices]":
         """Return the services of all cells, or of those that have accounts of a domain."""
+
+    async def gather_domains(self, domains: Sequence[str]) -> "ApiServices | None":
+        """Give some domains one home, and return its services; None if they have addresses in several cells."""
 
     async def drop_left_addresses(self, domain: str) -> None:
         """Remove the addresses of a domain that only the rows of former moves still have."""
@@ -226,6 +229,8 @@ class AdministrationCaller:
     """
     linked_domains: tuple[str, ...] = attrs.field(default=(), kw_only=True)
     """The domains of the organisation, if the caller administers all of them (`organisations.admit_customer`)."""
+    organisation_domains: tuple[str, ...] = attrs.field(default=(), kw_only=True)
+    """All domains of the organisation, also those that the caller does not administer."""
     notices: set[str] = attrs.field(factory=set, kw_only=True, eq=False)
     """Sentences that the caller must see beside the answer of a successful operation."""
 
@@ -341,6 +346,10 @@ class AdministrationCaller:
     def may_see(self, address: str) -> bool:
         """Tell whether the key covers the domain of an address, or a domain itself."""
         return self.is_provider or address.rpartition("@")[2] in self.visible_domains
+
+    def may_follow(self, address: str) -> bool:
+        """Tell whether a forward that the caller sets may follow the account with an address to its later names."""
+        return self.domains is None or address.rpartition("@")[2] in (*self.domains, *self.organisation_domains)
 
     def may_open(self, account: "AccountId", address: str) -> bool:
         """Tell whether the caller may change the account with a primary address, and see more than its summary."""

@@ -7,13 +7,14 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from sora.administration.caller import AdministrationCaller, ApiServices
 from sora.core.address import parse_recipient
-from sora.core.errors import AccountExists, AddressInvalid, NoSuchAccount, SoraError
+from sora.core.errors import AccountExists, AddressInvalid, NoSuchAccount, SoraError, Temporary
 from sora.core.ids import PermanentId
 from sora.mail.address_directory import assign_addresses
 
 if TYPE_CHECKING:
     from sora.mail.filing_decision import DeliveryEnvelope, DeliveryOutcome, DeliveryTarget
     from sora.storage.interfaces.accounts import AccountChangeScope, AccountRow, AccountStore
+    from sora.storage.interfaces.api_keys import ApiKeyRow
     from sora.storage.interfaces.forwards import ForwardRow
     from sora.storage.interfaces.mail_store import AccountTransaction
 
@@ -148,6 +149,16 @@ async def list_all_domains(caller: AdministrationCaller, *, after: str, limit: i
     for page in await _ask_cells(caller, None, lambda accounts: accounts.list_domains(after=after, limit=limit)):
         counts.update(dict(page))
     return sorted(counts.items())[:limit]
+
+
+async def list_all_keys(caller: AdministrationCaller) -> "list[ApiKeyRow]":
+    """Return the API keys of all cells by name. While a cell is away, return those of the own one, with a notice."""
+    try:
+        stores = [services.store for services in await list_domain_services(caller, None)]
+        return sorted([key for store in stores for key in await store.api_keys.list_keys()], key=lambda key: key.name)
+    except Temporary:
+        caller.notices.add("a cell does not answer, so the API keys of other cells are left out")
+        return await caller.services.store.api_keys.list_keys()
 
 
 async def count_all_accounts(caller: AdministrationCaller, domain: str) -> int:

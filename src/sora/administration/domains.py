@@ -4,9 +4,11 @@ A domain is served here while an account has an address in it. Mail for its othe
 sent, so a slip in a first address would cut all users off from a foreign domain.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
+
+import attrs
 
 from sora.administration.caller import AdministrationCaller
 from sora.administration.cells import list_domain_services
@@ -16,20 +18,33 @@ from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
 
 if TYPE_CHECKING:
-    from sora.storage.interfaces.domains import DomainLinkStore
+    from sora.storage.interfaces.domains import DomainLinkStore, OrganisationRow
     from sora.storage.interfaces.mail_store import MailStore
 
 NAMED_SCRIPTS_MAX: Final = 20
 _NAMED_MAILBOXES_MAX: Final = 20
 
 
+async def find_organisation(caller: AdministrationCaller, domain: str) -> "OrganisationRow | None":
+    """Return the owner of a domain. With cells, the record in the domain's home counts."""
+    return await (await find_home_domains(caller, domain)).find_organisation(domain)
+
+
+async def find_home_domains(caller: AdministrationCaller, domain: str) -> "DomainLinkStore":
+    """Return the organisations of a domain's cell."""
+    cells = caller.services.cells
+    services = caller.services if cells is None else await cells.find_services(domain)
+    return services.store.domains
+
+
 async def is_known_domain(caller: AdministrationCaller, domain: str) -> bool:
     """Tell whether a domain has addresses in any cell, even if its state keeps it from being served."""
-    store = caller.services.store
-    if await store.accounts.has_domain(domain) or await store.domains.is_in_use(domain):
-        return True
-    return any(
-        [await services.store.accounts.has_domain(domain) for services in await list_domain_services(caller, domain)]
+
+    async def has_addresses(store: "MailStore") -> bool:
+        return await store.accounts.has_domain(domain) or await store.domains.is_in_use(domain)
+
+    return await has_addresses(caller.services.store) or any(
+        [await has_addresses(services.store) for services in await list_domain_services(caller, domain)]
     )
 
 
@@ -38,7 +53,7 @@ async def refuse_new_domains(caller: AdministrationCaller, addresses: Iterable[s
     # The operator has given a domain to its administrator on purpose.
     for domain in sorted({address.rpartition("@")[2] for address in addresses} - {*caller.visible_domains}):
         organisation = await caller.services.store.domains.find_organisation(domain)
-        if organisation is not None and not organisation.state.rules.is_served:
+        if organisation and (domain in organisation.prepared_domains or not organisation.state.rules.is_served):
             continue
         if not await is_known_domain(caller, domain):
             raise NewDomain(
@@ -47,14 +62,31 @@ async def refuse_new_domains(caller: AdministrationCaller, addresses: Iterable[s
             )
 
 
-async def require_one_cell(caller: AdministrationCaller, domains: Iterable[str], refusal: str) -> None:
-    """With cells, raise `Impossible` unless one cell is the home of some domains and has all their addresses."""
-    if (router := caller.services.storage.cell_router) is None:
-        return
-    placements = [await router.directory.find_placement(domain) for domain in domains]
-    cells = {cell for one in placements if one is not None for cell in (one.home, *one.cells)}
-    if None in placements or len(cells) != 1:
-        raise Impossible(f"{refusal}: see `sora-admin cells show`, `cells place` and `accounts move --domain`")
+async def enter_common_cell(caller: AdministrationCaller, domains: Sequence[str], refusal: str) -> AdministrationCaller:
+    """Return the caller in the one cell that has some domains; unused ones come there. Raises `Impossible`."""
+    services = caller.services
+    if services.cells is not None:
+        if (common := await services.cells.gather_domains(domains)) is not None:
+            return attrs.evolve(caller, services=common)
+    elif (router := services.storage.cell_router) is None:
+        return caller
+    else:
+        # `--cell` has chosen the cell.
+        placements = [await router.find_placement(domain) for domain in domains]
+        cells = {cell for one in placements if one is not None for cell in (one.home, *one.cells)}
+        if None not in placements and len(cells) == 1:
+            return caller
+    raise Impossible(f"{refusal}: see `sora-admin cells show`, `cells place` and `accounts move --domain`")
+
+
+async def _require_known_domain(caller: AdministrationCaller, *domains: str) -> None:
+    """Raise `Impossible` unless one of some domains has addresses, or is a customer's."""
+    for domain in domains:
+        organisation = await find_organisation(caller, domain)
+        if (organisation is not None and organisation.is_customer) or await is_known_domain(caller, domain):
+            return
+    subject = f"{domains[0]} is not" if len(domains) == 1 else f"neither {' nor '.join(domains)} is"
+    raise Impossible(f"{subject} a domain of this server")
 
 
 async def remove_domain(caller: AdministrationCaller, domain: str) -> tuple[str, ...]:
@@ -74,6 +106,10 @@ async def remove_domain(caller: AdministrationCaller, domain: str) -> tuple[str,
             raise Impossible(f"{domain} still has addresses")
         if (address := await _find_restorable_account(services.store, domain)) is not None:
             raise Impossible(f"{address} is deleted, but can still be restored with an address of {domain}: purge it")
+    home = await find_home_domains(caller, domain)
+    for alias, main_domain in (await home.read_alias_domains()).items():
+        if main_domain == domain and await home.remove_alias_domain(alias):
+            removed += [f"the alias domain {alias}", *await _delete_former_alias(caller, alias)]
     for services in every:
         removed += await _remove_rights(services.store, domain) + await _remove_shared_data(services.store, domain)
         removed += await _remove_links(services.store, domain)
@@ -128,13 +164,18 @@ async def _remove_shared_data(store: "MailStore", domain: str) -> list[str]:
 
 
 async def _remove_links(store: "MailStore", domain: str) -> list[str]:
+    others = [other for other in await store.domains.list_organisation_domains(domain) if other != domain]
+    return [*await store.domains.unlink_domain(domain), f"the link with {', '.join(others)}"] if others else []
+
+
+async def _delete_former_alias(caller: AdministrationCaller, alias: str) -> list[str]:
+    """Delete the record of a domain that is no alias any more from all cells, and return the rights that end."""
     removed = []
-    for alias, main_domain in (await store.domains.read_alias_domains()).items():
-        if main_domain == domain and await store.domains.remove_alias_domain(alias):
-            removed += [f"the alias domain {alias}", *await _remove_rights(store, alias)]
-            await store.domains.delete_domain(alias)
-    if others := [other for other in await store.domains.list_organisation_domains(domain) if other != domain]:
-        removed += [*await store.domains.unlink_domain(domain), f"the link with {', '.join(others)}"]
+    if caller.services.cells is not None:
+        await caller.services.cells.drop_left_addresses(alias)
+    for services in await list_domain_services(caller, None):
+        removed += await _remove_rights(services.store, alias)
+        await services.store.domains.delete_domain(alias)
     return removed
 
 
@@ -142,15 +183,13 @@ async def join_organisations(
     caller: AdministrationCaller, domain: str, other_domain: str, *, widen_anyone: bool
 ) -> None:
     """Link two domains. `widen_anyone` confirms that more people read what is shared with anyone."""
-    store = caller.services.store
     named = (domain, other_domain)
     _refuse_same_domain(*named)
-    await require_one_cell(caller, named, "only domains that are wholly in one and the same cell can be linked")
-    if not any([await is_known_domain(caller, name) for name in named]):
-        raise Impossible(f"neither {domain} nor {other_domain} is a domain of this server")
+    await _require_known_domain(caller, *named)
+    caller = await enter_common_cell(caller, named, "only domains that are wholly in the same cell can be linked")
     if not widen_anyone:
         await _refuse_new_readers(caller, *named)
-    await store.domains.link_domains(*named)
+    await caller.services.store.domains.link_domains(*named)
 
 
 async def _refuse_new_readers(caller: AdministrationCaller, domain: str, other: str) -> None:
@@ -168,12 +207,11 @@ async def _refuse_new_readers(caller: AdministrationCaller, domain: str, other: 
         )
 
 
-async def give_up_alias_domain(store: "MailStore", domain: str) -> None:
+async def give_up_alias_domain(caller: AdministrationCaller, domain: str) -> None:
     """Remove an alias domain with the rights that name it. Raises `Impossible`."""
-    if not await _end_alias_domain(store.domains, domain):
+    if not await _end_alias_domain(caller.services.store.domains, domain):
         raise Impossible(f"{domain} is not an alias domain")
-    await _remove_rights(store, domain)
-    await store.domains.delete_domain(domain)
+    await _delete_former_alias(caller, domain)
 
 
 async def _end_alias_domain(domains: "DomainLinkStore", domain: str) -> bool:
@@ -192,14 +230,29 @@ def _refuse_same_domain(domain: str, other: str) -> None:
         raise Impossible(f"{domain} is named twice: name two different domains")
 
 
-async def check_alias(caller: AdministrationCaller, alias: str, main: str, *, served_domain: str) -> None:
-    """Raise `Impossible` if something outside of the database keeps a domain from becoming an alias."""
-    services = caller.services
+async def prepare_alias(caller: AdministrationCaller, alias: str, main: str, *, served: str) -> AdministrationCaller:
+    """Return the caller in the cell where a domain can become an alias. `served` has the accounts now.
+
+    Raises `Impossible` if something outside of that database prevents it.
+    """
     _refuse_same_domain(alias, main)
-    if services.storage.cell_router is not None:
-        raise Impossible("with cells, each address needs its own route: give the accounts aliases instead")
-    if not await is_known_domain(caller, served_domain):
-        raise Impossible(f"{served_domain} is not a domain of this server")
-    directory = services.storage.user_directory
+    await _require_known_domain(caller, served)
+    directory = caller.services.storage.user_directory
     if directory is not None and alias in directory.section.domains and main not in directory.section.domains:
         raise Impossible(f"{alias} is in directory.domains: add {main} there first, and restart the server")
+    named = (served, alias if served == main else main)
+    return await enter_common_cell(caller, named, "a domain and its alias must be wholly in the same cell")
+
+
+async def rename_in_all_cells(caller: AdministrationCaller, former: str, present: str) -> None:
+    """Rename a domain. Keys, administrators and masters of other cells follow, as those of its own cell do."""
+    caller = await prepare_alias(caller, former, present, served=former)
+    home = caller.services.store
+    others = [services.store for services in await list_domain_services(caller, None) if services.store is not home]
+    if await home.accounts.count_accounts(present):
+        others = []
+    for store in others:
+        await store.domains.check_rename(former, present)
+    await home.domains.rename_domain(former, present)
+    for store in others:
+        await store.domains.pass_on_settings(former, present)

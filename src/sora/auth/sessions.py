@@ -99,6 +99,15 @@ def is_session_token(token: str) -> bool:
         return False
 
 
+def read_token_address(token: str) -> str:
+    """Return the address that a session's token names, or the empty text. Nothing is verified."""
+    try:
+        address = jwt.decode(token[:TOKEN_MAX], options={"verify_signature": False}).get("email")
+    except jwt.PyJWTError:
+        return ""
+    return address if isinstance(address, str) else ""
+
+
 class TokenSigningKey:
     """The key that signs tokens; all processes on the same database share it."""
 

@@ -96,7 +96,7 @@ def _check_server(server: ServerSection, key: TomlKey) -> Iterator[Complaint]:
     if server.type in PROXIES and not server.remote_addrs:
         yield (*key, "remote_addrs"), "must name at least one backend"
     yield from _check_pair(key, server, "remote_tls_cert_file", "remote_tls_key_file")
-    if server.addr in server.remote_addrs:
+    if server.type in PROXIES and server.addr in server.remote_addrs:
         yield (*key, "remote_addrs"), f"names the proxy itself ({server.addr})"
     url = server.remote_lookup.url
     if url is not None and not url.startswith(("https://", "http://")):

@@ -9,7 +9,7 @@ import attrs
 from twisted.logger import Logger
 
 from sora.core.account_states import AccountState
-from sora.core.errors import AccountExists, AccountMoved, NoSuchAccount
+from sora.core.errors import AccountExists, AccountMoved, Impossible, NoSuchAccount
 from sora.core.ids import AccountId
 from sora.core.password_marker import UNKNOWN_STAMP, is_marker, make_marker
 from sora.directory.people import DirectoryPerson
@@ -84,7 +84,7 @@ class LinkedAccountEditor:
             try:
                 await assign_addresses(store.accounts, [address], partial(store.accounts.add_alias, account, address))
                 present.add(address)
-            except AccountExists as error:
+            except (AccountExists, Impossible) as error:
                 problems.append(f"{person.label}: {error}")
         primary = choose_primary(link, person)
         if primary not in present or keeps_addresses:

@@ -12,6 +12,7 @@ from sora.jobs.worker import BackgroundWorker
 from sora.mail.delivery.forwards import locate_members
 from sora.mail.delivery.member_copies import MemberCourier
 from sora.storage.interfaces.accounts import AccountStore
+from sora.storage.interfaces.domains import DomainLinkStore
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.interfaces.hand_overs import MemberCells
 
@@ -25,13 +26,14 @@ UPKEEP_INTERVAL: Final = 600.0
 
 
 class HandOverReceiver(BackgroundWorker):
-    """Answers the hand-overs for this cell, and updates the members that earlier releases have stored."""
+    """Answers the hand-overs for this cell, and keeps the members in other cells up to date."""
 
     def __init__(
         self,
         cells: MemberCells,
         courier: MemberCourier,
         accounts: AccountStore,
+        domains: DomainLinkStore,
         *,
         clock: IReactorTime,
         interval: float,
@@ -40,6 +42,7 @@ class HandOverReceiver(BackgroundWorker):
         self._cells = cells
         self._courier = courier
         self._accounts = accounts
+        self._domains = domains
         self._upkeep_at = 0.0
         self._unverified: list[ForwardTarget] = []
         self._asked: set[ForwardTarget] = set()
@@ -91,9 +94,12 @@ class HandOverReceiver(BackgroundWorker):
         return [target for target in targets if target not in self._asked]
 
     async def _release_foreign_members(self, owner: str, forward: ForwardRow) -> None:
-        """Replace the members of other organisations in other cells by their present addresses."""
+        """Replace the members with other owners in other cells by their present addresses."""
         absent = [one for one in forward.targets if one.is_account and one.account is None and not one.is_deleted]
         suffix = f"@{owner.rpartition('@')[2]}"
         if not all(one.address.endswith(suffix) for one in absent):
             present, _ = await locate_members(self._accounts, forward)
+            for domain in {one.address.rpartition("@")[2] for one in present.targets if one.is_account}:
+                if (placement := await self._cells.find_placement(domain)) is not None and placement.is_customer:
+                    await self._domains.make_customer(domain)
             await self._accounts.release_foreign_members(owner, forward, [one.address for one in present.targets])

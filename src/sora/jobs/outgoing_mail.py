@@ -67,6 +67,7 @@ from sora.storage.interfaces.deliveries import DeliveryFate
 from sora.storage.interfaces.forwards import MemberCopy
 from sora.storage.interfaces.mail_store import BodyReader, ChangeFeed
 from sora.storage.interfaces.outbox import (
+    PAUSED_REASON,
     TRAINING_REASONS,
     DsnOptions,
     OutgoingMessage,
@@ -75,6 +76,7 @@ from sora.storage.interfaces.outbox import (
     RememberedKey,
     get_destination,
 )
+from sora.storage.interfaces.submissions import OrganisationPaused
 
 log = Logger()
 
@@ -93,6 +95,9 @@ REFUSALS_WARNED: Final = 10
 CLEAN_INTERVAL: Final = 3_600.0
 LIMIT_PAUSE: Final = 300.0
 """Seconds until a message is tried again after the gate has stopped it."""
+LOCK_PAUSE: Final = 3_600.0
+"""Seconds between attempts for a message whose organisation is locked."""
+_WAITING_REASONS: Final = (OutgoingReason.REDIRECT, OutgoingReason.SUBMISSION)
 MEMBER_PAUSE_MIN: Final = 1.0
 MEMBER_PAUSE_MAX: Final = 60.0
 """Seconds between attempts for a copy that waits for a move or for another cell. They grow with its age."""
@@ -396,7 +401,10 @@ class OutgoingMailSender(BackgroundWorker):
                 address=f"account {mail.account}",
                 why=reason,
             )
-            if not self._may_wait(mail, error):
+            if isinstance(error, OrganisationPaused) and mail.reason in _WAITING_REASONS:
+                # The end of a lock makes these due. The first pause is short, in case it has ended just now.
+                reason, pause = PAUSED_REASON, LOCK_PAUSE if mail.error == PAUSED_REASON else RELAY_PAUSES[0]
+            elif not self._may_wait(mail, error):
                 await self._give_up(mail, content, DeliveryFailure(reason, "5.7.1"))
                 return None
         await self._record_outcome(mail, "mark_failure", lambda: self._outbox.release([mail.id], pause, error=reason))

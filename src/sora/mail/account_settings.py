@@ -11,7 +11,7 @@ from typing import Any, Final, TypeVar, cast
 
 import attrs
 
-from sora.core.errors import AccountExists, NoSuchScript
+from sora.core.errors import AccountExists, Impossible, NoSuchScript
 from sora.core.ids import AccountId, PermanentId
 from sora.core.password_marker import get_person_id, is_marker
 from sora.core.value import value
@@ -188,7 +188,7 @@ async def _restore_addresses(
         try:
             if alias not in row.aliases:
                 await store.accounts.add_alias(row.id, alias)
-        except AccountExists as error:
+        except (AccountExists, Impossible) as error:
             problems.append(f"{alias}: {error}")
     for address in given_up:
         if await store.accounts.mark_given_up(row.id, address):

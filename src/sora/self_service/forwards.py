@@ -41,14 +41,18 @@ async def store_own_forward(user: SignedInCaller, targets: Sequence[str], *, kee
     rules = user.services.forward_rules
     organisation = await user.services.domains.find_organisation(user.address)
 
+    def is_in_organisation(address: str) -> bool:
+        return organisation is None or address.rpartition("@")[2] in organisation.all_domains
+
     def may_see(address: str) -> bool:
         # Without a relay, only the addresses of this server can be targets.
         if organisation is None or not rules.has_relay or address.lower() == user.address:
             return True
-        domains = (*organisation.domains, *organisation.alias_domains)
-        return not organisation.strangers and address.rpartition("@")[2] in domains
+        return not organisation.strangers and is_in_organisation(address)
 
-    editor = ForwardEditor(user.services.accounts, rules, may_see=may_see, binds_unseen=False)
+    editor = ForwardEditor(
+        user.services.accounts, rules, may_see=may_see, may_follow=lambda one: may_see(one) and is_in_organisation(one)
+    )
     await editor.set_own_forward(user.address, user.account, targets, keep_copy=keep_copy)
     forward = await read_own_forward(user)
     # A forward is what somebody sets who has stolen a password.

@@ -20,7 +20,6 @@ from sora.app.single_process import SingleProcessServer
 from sora.config.load import parse_configuration
 from sora.core.errors import Impossible
 from sora.storage.interfaces.deliveries import Delivery, DeliveryFate
-from sora.storage.postgres.moves.obstacles import find_obstacles, list_domain_accounts, read_contents
 from tests.integration.cells.cells import CELL_HOSTS, CellTests
 from tests.integration.serving import RunningServer, in_thread
 from tests.support.long import long_test
@@ -107,7 +106,7 @@ class CellRoutingTests(CellTests):
     @long_test
     @returns_deferred
     async def test_terms_are_set_in_the_domains_cell_and_keep_it_there(self) -> None:
-        for state, status in (("prepared", 409), ("locked", 200)):
+        for state, status in (("prepared", 200), ("locked", 200)):
             answer = await in_thread(self.call_api, "PATCH", "/organisations/b.example", {"state": state})
             self.assertEqual(answer[0], status)
         self.assertEqual(self.sql("two", "SELECT state FROM find_organisation('b.example')"), [("locked",)])
@@ -116,23 +115,20 @@ class CellRoutingTests(CellTests):
 
     @long_test
     @returns_deferred
-    async def test_domains_are_linked_only_within_a_cell_and_then_stay_there(self) -> None:
-        await self.cells.directory.place("two", domains=["c.example"])
+    async def test_unused_domain_joins_the_cell_of_its_organisation_and_a_used_one_does_not(self) -> None:
+        await self.cells.directory.place("one", domains=["c.example"])
         calls = (
             ("PUT", "/domains/a.example/links/b.example"),
             ("PUT", "/domains/b.example/links/unplaced.example"),
-            ("PUT", "/domains/alias.example/alias", {"main_domain": "a.example"}),
+            ("PUT", "/domains/alias.example/alias", {"main_domain": "b.example"}),
             ("POST", "/domains/b.example/rename", {"main_domain": "c.example"}),
-            ("PUT", "/domains/b.example/links/c.example"),
         )
-        self.assertEqual([(await in_thread(self.call_api, *call))[0] for call in calls], [409, 409, 409, 409, 200])
-        self.assertEqual(len(self.sql("two", "SELECT FROM linked_domains")), 2)
+        self.assertEqual([(await in_thread(self.call_api, *call))[0] for call in calls], [409, 200, 200, 200])
+        self.assertEqual(await in_thread(self.deliver, "ben@alias.example"), [250])
+        for address in (BEN, "ben@c.example"):
+            self.assertEqual(await in_thread(self.count_messages, address), 1)
         with self.assertRaisesRegex(Impossible, "c.example is linked"):
             await place_domain(self.cells, "c.example", "one")
-        source, target = [(await self.cells.open_cell(name)).store.database for name in ("two", "one")]
-        contents = await read_contents(source, await list_domain_accounts(source, "b.example"), "b.example")
-        [obstacle] = await find_obstacles(source, target, contents, domain="b.example", move="b.example")
-        self.assertIn("b.example is linked", obstacle)
 
     @long_test
     @returns_deferred

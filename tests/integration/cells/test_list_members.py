@@ -10,6 +10,7 @@ from sora.app.wiring.forwards import make_member_cells
 from sora.app.wiring.services import ParsingInThreads, ProcessServices
 from sora.core.account_states import AccountKind
 from sora.core.errors import AccountMoved, ListWithoutMembers, OverQuota
+from sora.core.organisation_states import OrganisationState
 from sora.core.quota import QuotaLimits
 from sora.jobs.hand_overs import HandOverReceiver
 from sora.mail.address_directory import find_sendable_addresses
@@ -47,7 +48,9 @@ class ListMemberTests(MoveTestCase):
             cells: Any = make_member_cells(storage.store)
             self.deliverers[name] = services.make_deliverer("mx")
             self.couriers[name] = MemberCourier(self.deliverers[name], accounts, cells)
-            self.receivers[name] = HandOverReceiver(cells, self.couriers[name], accounts, clock=Clock(), interval=1)
+            self.receivers[name] = HandOverReceiver(
+                cells, self.couriers[name], accounts, storage.store.domains, clock=Clock(), interval=1
+            )
 
     async def find_target(self, address: str = ADDRESS) -> ForwardTarget:
         found = await self.one.accounts.locate_address(address)
@@ -211,6 +214,7 @@ class ListMemberTests(MoveTestCase):
     async def test_leaver_in_another_cell_gets_a_copy_only_from_another_organisation(self) -> None:
         await self.move("two")
         carl = await self.two.accounts.create("carl@two.example", HASH, FIRST)
+        await self.two.domains.make_customer("two.example")
         await self.make_list(ForwardTarget("carl@two.example"), await self.find_target())
         for account in (carl, self.account):
             await self.two.accounts.set_kind(account, AccountKind.LEAVER)
@@ -219,16 +223,21 @@ class ListMemberTests(MoveTestCase):
         self.assertEqual([await self.count(address) for address in ("carl@two.example", ADDRESS)], [1, 0])
 
     @long_test
-    async def test_foreign_member_from_before_the_upgrade_becomes_its_present_address(self) -> None:
+    async def test_prepared_domain_of_another_cell_gets_no_copy_directly(self) -> None:
+        await self.two.accounts.create("carl@two.example", HASH, FIRST)
+        await self.two.domains.set_terms("two.example", {"state": OrganisationState.PREPARED})
+        await self.make_list(ForwardTarget("carl@two.example"), await self.find_target())
+        await self.send()
+        self.assertEqual([one for one in await self.one.outbox.list_messages() if one.member_copy], [])
+
+    @long_test
+    async def test_member_in_another_cell_becomes_its_present_address_when_its_domain_is_a_customer(self) -> None:
         await self.move("two")
         await self.two.accounts.create("old@two.example", HASH, FIRST)
         foreign = await self.find_target("old@two.example")
         colleague = await self.find_target()
-        self.sql("one", "ALTER TABLE forwards DISABLE TRIGGER targets_given")
-        try:
-            await self.make_list(foreign, colleague)
-        finally:
-            self.sql("one", "ALTER TABLE forwards ENABLE TRIGGER targets_given")
+        await self.make_list(foreign, colleague)
+        await self.two.domains.make_customer("two.example")
         await self.rename("old@two.example", "new@two.example")
         await self.two.accounts.create("old@two.example", HASH, FIRST)
         await self.answer_offers()

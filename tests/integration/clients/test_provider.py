@@ -1,4 +1,4 @@
-"""Takes customers through docs/start/provider.md with its own settings and commands, on one node with Postfix."""
+"""Takes customers through docs/start/provider.md with its own settings and commands, with Postfix."""
 
 import http.client
 import imaplib
@@ -17,12 +17,15 @@ import toml
 from twisted.trial import unittest
 
 from tests.documentation.pages import ROOT, list_blocks
+from tests.integration.cells.cells import write_database
 from tests.integration.clients import oracle
 from tests.integration.clients.postfix import Postfix
+from tests.integration.database import server
 from tests.support.lab import Account, Lab
 from tests.support.long import long_test
 from tests.support.needs import require
-from tests.support.programs import free_ports
+from tests.support.programs import ProgramFailed, free_ports
+from tests.support.waiting import wait_until
 
 LIMIT = 60.0
 PASSWORD = "a long password"
@@ -30,6 +33,9 @@ OWNER = "owner@customer.example"
 RENAMED = "owner@firm.example"
 NEIGHBOUR = "owner@neighbour.example"
 OUTSIDE = "another-provider"
+ANSWERS = {"accounts create": ["--password-stdin"], "accounts purge-domain": ["--yes"]}
+BRAND = "postmaster@brand.customer.example"
+POSTFIX_PORTS = (25, 465, 10525)
 MAIN = """
 relay_domains =
 smtpd_relay_restrictions = reject_unauth_destination
@@ -56,7 +62,8 @@ class ProviderGuideTests(unittest.SynchronousTestCase):
         self.addCleanup(made.cleanup)
         self.folder = Path(made.name)
         self.numbers = itertools.count()
-        guide_ports = (25, 465, 9443, 12345, 12346, 12347, 12348)
+        self.labs: dict[str, Lab] = {}
+        guide_ports = (*POSTFIX_PORTS, 24, 9443, 12345, 12346, 12347, 12348)
         self.ports = dict(zip(guide_ports, free_ports(len(guide_ports)), strict=True))
         self.start_node()
         self.start_postfix()
@@ -65,16 +72,50 @@ class ProviderGuideTests(unittest.SynchronousTestCase):
 
     def start_node(self) -> None:
         settings = tomllib.loads(read_blocks("The configuration", "toml")[0])
-        settings["relay"] |= {"smtp_host": f"127.0.0.1:{self.ports[25]}", "smtp_hosts": []}
-        for server in settings["servers"].values():
-            server["addr"] = f"127.0.0.1:{self.ports[int(server['addr'].lstrip(':'))]}"
-            server["allowed_hosts"] = [host.replace("10.0.0.25", "127.0.0.1") for host in server["allowed_hosts"]]
+        settings["relay"] |= {"smtp_host": f"127.0.0.1:{self.ports[10525]}", "smtp_hosts": [], "smtp_tls": False}
+        for one in settings["servers"].values():
+            one["addr"] = f"127.0.0.1:{self.ports[int(one['addr'].lstrip(':'))]}"
+            one["allowed_hosts"] = [host.replace("10.0.0.25", "127.0.0.1") for host in one["allowed_hosts"]]
         # The lab has these already.
         del settings["shared_mailboxes"]
         del settings["servers"]["dashboard"]["tls_cert_file"], settings["servers"]["dashboard"]["tls_key_file"]
-        self.lab = Lab(toml.dumps(settings))
-        self.addCleanup(self.lab.remove)
-        self.lab.start(*(port for guide_port, port in self.ports.items() if guide_port not in (25, 465)))
+        self.relay = settings["relay"]
+        self.lab = self.add_node("one", settings)
+        self.lab.start(*(port for shown, port in self.ports.items() if shown not in (24, *POSTFIX_PORTS)))
+
+    def create_database(self) -> dict[str, Any]:
+        name = server().create()
+        self.addCleanup(server().drop, name)
+        return tomllib.loads(write_database("database", name))["database"]
+
+    def add_node(self, cell: str, settings: dict[str, Any]) -> Lab:
+        storage = {"database": self.create_database(), "storage": {"objects": str(self.folder / cell)}}
+        lab = self.labs[cell] = Lab(toml.dumps(settings | storage | {"process": {"workers": 0}}))
+        self.addCleanup(lab.remove)
+        return lab
+
+    def add_second_cell(self) -> None:
+        """Follow "Grow". The first node also becomes the proxy to which Postfix delivers."""
+        self.add_node("two", {"relay": self.relay})
+        files = {cell: tomllib.loads(lab.config.read_text()) for cell, lab in self.labs.items()}
+        pools = [
+            {"name": cell, "backends": [f"127.0.0.1:{lab.lmtp}"], "database": files[cell]["database"]}
+            | files[cell]["storage"]
+            for cell, lab in self.labs.items()
+        ]
+        shared = {"cells": {"directory": self.create_database(), "timeout": "60s"}, "pool": pools}
+        files["one"]["servers"]["lmtp_proxy"] = {"addr": f"127.0.0.1:{self.ports[24]}"}
+        self.postfix.stop()
+        self.lab.stop()
+        for cell, lab in self.labs.items():
+            lab.config.write_text(toml.dumps(files[cell] | shared))
+        for words in ("init one", "add two", "open two", "close one"):
+            self.run_admin("cells", *words.split())
+        self.labs["two"].start()
+        self.lab.start(*(port for shown, port in self.ports.items() if shown not in POSTFIX_PORTS))
+        main = self.folder / "config/main.cf"
+        main.write_text(main.read_text().replace(f":{self.lab.lmtp}\n", f":{self.ports[24]}\n"))
+        self.postfix.start()
 
     def start_postfix(self) -> None:
         main, master, _ = read_blocks("The mail servers", "ini")
@@ -82,6 +123,9 @@ class ProviderGuideTests(unittest.SynchronousTestCase):
             "proxies.internal:24": f"127.0.0.1:{self.lab.lmtp}",
             ", inet:127.0.0.1:11332": "",
             "submissions inet n - y": f"127.0.0.1:{self.ports[465]} inet n - n",
+            "10525 inet n - y": f"127.0.0.1:{self.ports[10525]} inet n - n",
+            "unix n - y": "unix n - n",
+            "tcp:127.0.0.1:10001": "static:rewritten@mx1.example.org",
         }
         for shown, used in replacements.items():
             main = main.replace(shown, used)
@@ -99,9 +143,9 @@ class ProviderGuideTests(unittest.SynchronousTestCase):
     def follow_section(self, heading: str, domain: str = "customer.example") -> None:
         """Run the commands of a section, with options in place of the answers at a terminal."""
         (block,) = read_blocks(heading, "sh")
-        for line in block.replace("customer.example", domain).splitlines():
+        for line in block.replace("customer.example", domain).replace("brand.example", f"brand.{domain}").splitlines():
             words = [word.replace("/srv", str(self.folder)) for word in shlex.split(line)[1:]]
-            answers = {"create": ["--password-stdin"], "purge-domain": ["--yes"]}.get(words[1], [])
+            answers = ANSWERS.get(" ".join(words[:2]), [])
             self.run_admin(*words, *answers, stdin=f"{PASSWORD}\n")
 
     def make_key(self, name: str) -> str:
@@ -143,25 +187,57 @@ class ProviderGuideTests(unittest.SynchronousTestCase):
             return self.send(client, "stranger@outside.example", recipient)
 
     def count_messages(self, address: str) -> int:
-        return len(oracle.fetch_messages(self.lab, Account(address, PASSWORD)))
+        is_in_two = len(self.labs) > 1 and "routed to two" in self.run_admin("cells", "show", address)
+        return len(oracle.fetch_messages(self.labs["two" if is_in_two else "one"], Account(address, PASSWORD)))
+
+    def open_admin_page(self, address: str) -> str:
+        """Sign in at the first node, and return the address of the account that the page then reads."""
+        headers = {"Sec-Fetch-Site": "same-origin", "Content-Type": "application/json", "Sora-Domain": "*"}
+        connection = http.client.HTTPSConnection("127.0.0.1", self.ports[9443], timeout=LIMIT, context=self.tls)
+        with closing(connection):
+            body = json.dumps({"address": address, "password": PASSWORD})
+            connection.request("POST", "/dashboard/session", body, headers)
+            response = connection.getresponse()
+            self.assertEqual(response.status, 200, response.read())
+            headers["Cookie"] = response.headers["Set-Cookie"].partition(";")[0]
+            connection.request("GET", f"/api/v1/accounts/{address}", headers=headers)
+            return str(json.load(connection.getresponse())["email"])
 
     def test_customers_go_from_the_order_to_the_erasure_and_the_next_owner_inherits_nothing(self) -> None:
-        self.follow_section("Add a customer", "neighbour.example")
-        self.follow_section("Move the customer in", "neighbour.example")
+        self.follow_guide(grows=False)
+
+    def test_guide_works_unchanged_after_a_second_cell_is_added(self) -> None:
+        self.follow_guide(grows=True)
+
+    def follow_guide(self, *, grows: bool) -> None:
+        for heading in ("Add a customer", "Add a further domain", "Move the customer in"):
+            self.follow_section(heading, "neighbour.example")
+        if grows:
+            self.add_second_cell()
         key = self.check_order()
         self.check_moving_in()
         self.check_lock(key)
         self.check_rename(key)
+        if grows:
+            self.run_admin("accounts", "move", "--domain", "firm.example", "--to", "one")
+            self.assertEqual(self.open_admin_page(RENAMED), RENAMED)
         self.check_cancelling()
         self.check_next_owner(key)
         self.assertEqual(self.count_messages(NEIGHBOUR), 3)
         self.run_admin("quota", "set", "--domain", "neighbour.example", "--messages", "3")
         self.assertEqual(self.receive(NEIGHBOUR), 452)
+        self.run_admin("forwards", "set", "board@firm.example", "friend@outside.example")
+        self.receive("board@firm.example")
+        wait_until(lambda: "from=<rewritten@" in self.postfix.log.read_text(), "SRS", details=self.lab.log.read_text)
         self.assertEqual(self.postfix.outcomes("bounced"), [])
 
     def check_order(self) -> str:
         """Return the key of the new customer."""
         self.follow_section("Add a customer")
+        self.follow_section("Add a further domain")
+        self.assertIn("is taken", str(self.assertRaises(ProgramFailed, self.follow_section, "Add a customer")))
+        self.assertEqual(self.submit(NEIGHBOUR, BRAND), OUTSIDE)
+        self.assertEqual([self.open_admin_page(OWNER), self.open_admin_page(NEIGHBOUR)], [OWNER, NEIGHBOUR])
         key = self.make_key("first")
         self.assertIn("https://www.example.org/help/password", self.call_api("", "GET", "/dashboard")[1])
         records = self.call_api(key, "GET", "/api/v1/domains/customer.example/dns")[1]
@@ -177,7 +253,7 @@ class ProviderGuideTests(unittest.SynchronousTestCase):
         old_mail.write_text("From: friend@outside.example\nSubject: old\n\nHello\n")
         self.run_admin("import-files", "--email", OWNER, "--path", str(old_mail), "--into", "INBOX")
         self.follow_section("Move the customer in")
-        self.assertEqual(self.receive(OWNER), "here")
+        self.assertEqual(self.receive(BRAND), "here")
         self.assertEqual(self.receive("nobody@customer.example"), 550)
         self.assertEqual(self.submit(NEIGHBOUR, OWNER), "here")
         self.assertEqual(self.submit(OWNER, "friend@outside.example"), OUTSIDE)
@@ -212,7 +288,8 @@ class ProviderGuideTests(unittest.SynchronousTestCase):
             self.assertEqual(self.submit(NEIGHBOUR, address), OUTSIDE)
             self.assertEqual(self.receive(address), 554)
         self.follow_section("Erase a customer")
-        self.assertNotIn("firm.example", self.run_admin("organisations", "list"))
+        self.run_admin("accounts", "purge-domain", "--domain", "brand.customer.example", "--yes")
+        self.assertEqual(len(self.run_admin("organisations", "list").splitlines()), 1)
 
     def check_next_owner(self, former_key: str) -> None:
         for domain in ("customer.example", "firm.example"):

@@ -6,6 +6,7 @@ from twisted.internet import reactor
 from twisted.trial import unittest
 
 from sora.storage.postgres.schema import definitions, migrate
+from sora.storage.postgres.schema.former_release import read_former_database
 from tests.integration.database import server
 from tests.support.long import long_test
 
@@ -22,6 +23,7 @@ INSERT INTO audit_events VALUES (1, now(), 'purge', '', 'admin', '', '', 'gone@d
 INSERT INTO forwards SELECT 1, '{bo@b,old@c}', '{2,3}', false, true, true,
        jsonb_object_agg(id, permanent_id) FROM accounts WHERE id > 1;
 """
+CUSTOMER = "INSERT INTO api_keys (name, hash, access, domain) VALUES ('c', 'c', 'write', 'c');"
 IN_ANOTHER_CELL = """
 INSERT INTO own_cell (name, number) VALUES ('one', 0);
 DELETE FROM addresses WHERE account_id = 3;
@@ -41,17 +43,19 @@ class OrganisationUpgradeTests(unittest.TestCase):
         ):
             await migrate.migrate_database(settings, reactor)
         server().execute(name, rows)
+        self.former = await read_former_database(settings, reactor, [RELEASED])
         await migrate.migrate_database(settings, reactor)
         return name
 
     @long_test
     async def test_member_in_another_cell_keeps_its_id_because_its_address_may_be_outdated(self) -> None:
-        name = await self.upgrade(ROWS + IN_ANOTHER_CELL)
+        name = await self.upgrade(ROWS + CUSTOMER + IN_ANOTHER_CELL)
         self.assertEqual(server().execute(name, "SELECT members FROM forwards"), [([2, 3],)])
 
     @long_test
     async def test_links_become_organisations_and_foreign_members_become_addresses(self) -> None:
-        name = await self.upgrade(ROWS)
+        name = await self.upgrade(ROWS + CUSTOMER)
+        self.assertEqual((self.former.schema, self.former.crossing_lists), (RELEASED, ["info@a"]))
         owners = server().execute(
             name, "SELECT array_agg(domain ORDER BY domain) FROM domains GROUP BY organisation_id"
         )
@@ -61,3 +65,9 @@ class OrganisationUpgradeTests(unittest.TestCase):
         self.assertEqual(
             server().execute(name, "SELECT addresses, members FROM forwards"), [(["bo@b", "new@c"], [2, 0])]
         )
+
+    @long_test
+    async def test_members_in_the_operators_unlinked_domains_keep_their_ids(self) -> None:
+        name = await self.upgrade(ROWS)
+        self.assertEqual(self.former.crossing_lists, [])
+        self.assertEqual(server().execute(name, "SELECT members FROM forwards"), [([2, 3],)])

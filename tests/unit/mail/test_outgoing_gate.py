@@ -12,10 +12,11 @@ from twisted.trial.unittest import SynchronousTestCase
 import sora
 from sora.core.account_states import AccountKind
 from sora.core.errors import DatabaseUnavailable
+from sora.core.organisation_states import OrganisationState
 from sora.mail.passed_on import SUPPLIED_MARK
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.carrier import CarrierAccepted, CarrierPostponed, CarrierRefused, OutgoingLetter
-from sora.storage.interfaces.outbox import TRAINING_REASONS, OutboxState, OutgoingReason
+from sora.storage.interfaces.outbox import PAUSED_REASON, TRAINING_REASONS, OutboxState, OutgoingReason
 from tests.unit.jobs.relay_case import RelayTestCase
 
 OWN = b"From: a@example.org\r\n\r\nText\r\n"
@@ -77,9 +78,28 @@ class QueuedMailTests(RelayTestCase):
         self.assertEqual(report.recipient, "stranger@example.net")
         self.assertIn(b"Status: 5.7.1", report.content)
 
+    def set_terms(self, **terms: object) -> None:
+        self.successResultOf(self.store.domains.set_terms("example.org", terms))
+
+    def test_forwarded_and_scheduled_mail_waits_for_the_end_of_a_lock_beyond_the_maximum_age(self) -> None:
+        self.set_terms(state=OrganisationState.LOCKED)
+        self.assertEqual(self.send(OutgoingReason.SUBMISSION) + self.send(OutgoingReason.REDIRECT), [])
+        self.clock.pump([5.0, 3_600.0, 0.0])
+        self.assertEqual([mail.error for mail in self.queue()].count(PAUSED_REASON), 2)
+        self.set_terms(state=OrganisationState.ACTIVE)
+        self.clock.pump([1.0, 0.0])
+        self.assertEqual(len(self.carrier.letters), 2)
+
+    def test_forwards_cannot_use_up_the_sending_limits_of_people(self) -> None:
+        self.restart(rate_limit=2)
+        self.set_terms(max_recipients=2)
+        for reason in (OutgoingReason.REDIRECT, OutgoingReason.SUBMISSION):
+            self.assertEqual([len(self.send(reason)) for _ in range(3)], [1, 1, 0])
+
     def test_outgoing_rate_limit_drops_automatic_replies_but_delays_redirects_and_submissions(self) -> None:
-        self.restart(rate_limit=len(OF_ACCOUNTS), max_age=86_400.0)
-        self.assertEqual([len(self.send(reason)) for reason in OF_ACCOUNTS * 2], [1] * 5 + [0] * 5)
+        self.restart(rate_limit=2, max_age=86_400.0)
+        reasons = [OutgoingReason.SUBMISSION] * 2 + [*OF_ACCOUNTS]
+        self.assertEqual([len(self.send(reason)) for reason in reasons], [1] * 2 + [0] * 5)
         waiting = {mail.reason for mail in self.queue() if mail.state is OutboxState.PENDING}
         self.assertEqual(waiting, {OutgoingReason.REDIRECT, OutgoingReason.SUBMISSION})
         self.clock.pump([60.0] * 66)

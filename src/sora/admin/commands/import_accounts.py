@@ -12,6 +12,7 @@ from sora.admin.migration.account_import import (
     REPLACED,
     AccountFileImport,
     PlannedAccounts,
+    read_imported_domains,
     skip_existing_account,
 )
 from sora.admin.parameters import domain_callback
@@ -23,7 +24,7 @@ from sora.administration.operations.quotas import set_quota
 from sora.auth.account_table import AccountTableRow, read_account_table
 from sora.auth.new_password import check_foreign_hash
 from sora.auth.passwd_file import SkippedPasswdLine
-from sora.core.errors import AccountExists, NoSuchAccount, SoraError
+from sora.core.errors import AccountExists, NoSuchAccount, NotPermitted, SoraError
 from sora.core.units import format_size
 from sora.protocols.sasl.passwords import check_new_password, generate_password
 from sora.storage.interfaces.accounts import AccountStatus, describe_taken_address
@@ -52,7 +53,7 @@ class _AccountCreator:
         try:
             done = await self._create_account(table_row, secret)
         except AccountExists as error:
-            if not await self._has_account(table_row.email):
+            if not await self.has_account(table_row.email):
                 return SkippedPasswdLine(table_row.line, table_row.email, str(error))
             if not self._replaces_passwords or not any(secret.values()):
                 return skip_existing_account(table_row.line, table_row.email)
@@ -94,17 +95,17 @@ class _AccountCreator:
                 return SkippedPasswdLine(
                     table_row.line, table_row.email, describe_taken_address(address, owner.email, owner.status)
                 )
-        organisation = await self._find_organisation(table_row.email.rpartition("@")[2])
+        organisation = await self.find_organisation(table_row.email.rpartition("@")[2])
         # The limit of an abandoned organisation ends with the next owner's first account.
         if organisation is None or organisation.is_abandoned:
             return CREATED
         return self._planned.add_account(table_row.line, table_row.email, organisation, organisation.accounts)
 
-    async def _find_organisation(self, domain: str) -> CountedOrganisation | None:
+    async def find_organisation(self, domain: str) -> CountedOrganisation | None:
         if domain not in self._organisations:
             try:
                 self._organisations[domain] = await self._api(get_organisation, domain=domain)
-            except NoSuchAccount:
+            except (NoSuchAccount, NotPermitted):
                 self._organisations[domain] = None
         return self._organisations[domain]
 
@@ -117,7 +118,7 @@ class _AccountCreator:
         # The addresses of a deleted account can be used again.
         return None if account.status is AccountStatus.DELETED else account
 
-    async def _has_account(self, email: str) -> bool:
+    async def has_account(self, email: str) -> bool:
         """Tell whether an account has this main address. If not, an alias was the reason for `AccountExists`."""
         try:
             return (await self._api(get_account, email=email)).email == email
@@ -170,7 +171,15 @@ def import_accounts(
 
     async def work(api: OperationCaller) -> None:
         taking = _AccountCreator(api, passwords, replace=replace, make_up=make_up)
-        await importing.take_rows(taking.plan_account if dry_run else taking.import_account)
+        addresses = [address for row in importing.rows for address in (row.email, *row.aliases)]
+        domains = await read_imported_domains(taking.find_organisation, addresses, domain)
+
+        async def take_row(row: AccountTableRow) -> str | SkippedPasswdLine:
+            if (obstacle := domains.find_obstacle(row.email, row.aliases)) and not await taking.has_account(row.email):
+                return SkippedPasswdLine(row.line, row.email, obstacle)
+            return await (taking.plan_account(row) if dry_run else taking.import_account(row))
+
+        await importing.take_rows(take_row)
 
     try:
         importing.run(lambda: invocation.run_with_api(work, is_heavy=True))

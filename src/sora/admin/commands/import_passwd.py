@@ -13,6 +13,7 @@ from sora.admin.migration.account_import import (
     REPLACED,
     AccountFileImport,
     PlannedAccounts,
+    read_imported_domains,
     skip_existing_account,
 )
 from sora.admin.parameters import domain_callback
@@ -112,10 +113,15 @@ def import_passwd(
     async def work(storage: CommandStorage, _: object) -> None:
         doubts = await _find_owner_doubts(storage, importing.rows)
         planned = PlannedAccounts()
+        addresses = [user.address for user in importing.rows]
+        domains = await read_imported_domains(storage.store.domains.find_organisation, addresses, domain)
 
         async def take_user(user: PasswdUser) -> str | SkippedPasswdLine:
             if doubt := doubts.get(user.address.rpartition("@")[2]):
                 return SkippedPasswdLine(user.line, user.address, doubt)
+            obstacle = domains.find_obstacle(user.address)
+            if obstacle and await storage.store.accounts.locate_address(user.address) is None:
+                return SkippedPasswdLine(user.line, user.address, obstacle)
             if dry_run:
                 return await _plan_user(storage, planned, replace, user)
             return await _import_user(storage, replace, user)

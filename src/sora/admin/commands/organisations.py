@@ -12,6 +12,7 @@ from sora.admin.parameters import domain_callback
 from sora.admin.terminal import json_option, print_json, print_text
 from sora.administration.operations.organisations import (
     CountedOrganisation,
+    create_organisation,
     get_organisation,
     list_organisations,
     set_organisation,
@@ -31,7 +32,8 @@ def _print_organisation(one: CountedOrganisation, *, as_json: bool) -> None:
     fields = {
         "domains": ", ".join([*one.domains, *(f"{alias} (alias)" for alias in one.alias_domains)]),
         "id": one.permanent_id,
-        "state": one.state.value,
+        "owner": "a customer" if one.is_customer else "the operator",
+        "state": "; ".join([one.state.value, *(f"{name} is still prepared" for name in one.prepared_domains)]),
         "accounts": ", ".join(f"{count} {kind}" for kind, count in attrs.asdict(one.accounts).items()),
         "max accounts": "no limit" if one.max_accounts is None else one.max_accounts,
         "max recipients": "no limit" if one.max_recipients is None else f"{one.max_recipients} an hour",
@@ -76,6 +78,37 @@ def show(invocation: Invocation, *, domain: str, as_json: bool) -> None:
     _print_organisation(invocation.call(get_organisation, domain=domain), as_json=as_json)
 
 
+_max_accounts_option = click.option(
+    "--max-accounts", metavar="NUMBER|none", help="The most accounts, with lists and teams.", type=RECORDED_TEXT
+)
+_max_recipients_option = click.option(
+    "--max-recipients",
+    metavar="NUMBER|none",
+    help="The most recipients of all accounts within an hour.",
+    type=RECORDED_TEXT,
+)
+
+
+def _parse_terms(options: dict[str, Any]) -> dict[str, Any]:
+    terms = {name: value for name, value in options.items() if value is not None}
+    for name in terms.keys() & {"max_accounts", "max_recipients"}:
+        if terms[name] != "none" and not terms[name].isdecimal():
+            raise click.BadParameter("must be a number or `none`", param_hint=f"--{name.replace('_', '-')}")
+        terms[name] = NULL if terms[name] == "none" else int(terms[name])
+    return terms
+
+
+@organisations.command()
+@click.argument("domain", callback=domain_callback)
+@_max_accounts_option
+@_max_recipients_option
+@json_option
+@pass_invocation
+def create(invocation: Invocation, /, *, domain: str, as_json: bool, **options: Any) -> None:
+    """Create a prepared customer, unless DOMAIN is taken."""
+    _print_organisation(invocation.call(create_organisation, domain=domain, **_parse_terms(options)), as_json=as_json)
+
+
 @organisations.command(name="set")
 @click.argument("domain", callback=domain_callback)
 @click.option(
@@ -83,15 +116,8 @@ def show(invocation: Invocation, *, domain: str, as_json: bool) -> None:
     type=click.Choice([state.value for state in OrganisationState]),
     help="The state. `prepared` or `active` creates the organisation of a new domain.",
 )
-@click.option(
-    "--max-accounts", metavar="NUMBER|none", help="The most accounts, with lists and teams.", type=RECORDED_TEXT
-)
-@click.option(
-    "--max-recipients",
-    metavar="NUMBER|none",
-    help="The most recipients of all accounts within an hour.",
-    type=RECORDED_TEXT,
-)
+@_max_accounts_option
+@_max_recipients_option
 @click.option("--strangers/--colleagues", default=None, help="Strangers cannot find each other or share mailboxes.")
 @click.option("--contact", help="The contact that locked users are shown.", type=RECORDED_TEXT)
 @click.option("--same-owner", is_flag=True, help="Keep keys and rules, although all accounts are purged.")
@@ -99,12 +125,6 @@ def show(invocation: Invocation, *, domain: str, as_json: bool) -> None:
 @pass_invocation
 def set_terms(invocation: Invocation, /, *, domain: str, as_json: bool, **options: Any) -> None:
     """Set the state and the limits of the organisation that has DOMAIN."""
-    terms = {name: value for name, value in options.items() if value is not None}
     # `--state` names the state directory in all commands.
-    if "status" in terms:
-        terms["state"] = terms.pop("status")
-    for name in terms.keys() & {"max_accounts", "max_recipients"}:
-        if terms[name] != "none" and not terms[name].isdecimal():
-            raise click.BadParameter("must be a number or `none`", param_hint=f"--{name.replace('_', '-')}")
-        terms[name] = NULL if terms[name] == "none" else int(terms[name])
-    _print_organisation(invocation.call(set_organisation, domain=domain, **terms), as_json=as_json)
+    options["state"] = options.pop("status")
+    _print_organisation(invocation.call(set_organisation, domain=domain, **_parse_terms(options)), as_json=as_json)

@@ -1,7 +1,7 @@
 """Creates the accounts that a file names, some at a time, and prints the results."""
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Any, BinaryIO, Final, Generic, TypeVar
 
 import attrs
@@ -11,7 +11,8 @@ from sora.admin.invocation import REFUSED
 from sora.admin.terminal import TerminalProgress, print_json, print_note, print_text
 from sora.auth.passwd_file import SkippedPasswdLine
 from sora.core.errors import SoraError
-from sora.storage.interfaces.domains import AccountCounts, OrganisationRow
+from sora.core.organisation_states import OrganisationState
+from sora.storage.interfaces.domains import AccountCounts, OrganisationRow, describe_foreign_address, have_same_owner
 
 T = TypeVar("T")
 ACCOUNTS_AT_ONCE: Final = 16
@@ -95,6 +96,41 @@ class AccountFileImport(Generic[T]):
             )
         if self._exit_code or not all(entry.exists for entry in self._skipped):
             raise SystemExit(self._exit_code or REFUSED)
+
+
+class ImportedDomains:
+    """Keeps the accounts of a customer's file within that customer's domains."""
+
+    def __init__(self, owners: Mapping[str, OrganisationRow | None], named: str | None) -> None:
+        """`owners` has all domains of the file, and `named` is that of `--domain`."""
+        self._owners = owners
+        customers = {row.permanent_id: row for row in owners.values() if row is not None and row.is_customer}
+        prepared = [row for row in customers.values() if row.state is OrganisationState.PREPARED]
+        chosen = owners.get(named or "") or (prepared[0] if len(prepared) == 1 else None)
+        self._customer = chosen if chosen is not None and chosen.is_customer else None
+        self._is_prepared = bool(prepared) or any(
+            domain in row.prepared_domains for domain, row in owners.items() if row
+        )
+
+    def find_obstacle(self, email: str, aliases: Sequence[str] = ()) -> str | None:
+        """Return why an account must not be created."""
+        domain = email.rpartition("@")[2]
+        owner = self._owners[domain]
+        if self._customer is not None and not have_same_owner(self._customer, owner):
+            return describe_foreign_address(email, self._customer.domains[0])
+        if owner is None and self._is_prepared:
+            advice = f"run `sora-admin organisations create {domain}`, or link it with its customer's domain"
+            return f"{domain} is new, and would be served at once: {advice}"
+        foreign = (one for one in aliases if not have_same_owner(owner, self._owners[one.rpartition("@")[2]]))
+        return next((describe_foreign_address(alias, domain) for alias in foreign), None)
+
+
+async def read_imported_domains(
+    find_owner: Callable[[str], Awaitable[OrganisationRow | None]], addresses: Iterable[str], named: str | None
+) -> ImportedDomains:
+    """Return the owners of a file's addresses."""
+    domains = sorted({name.rpartition("@")[2] for name in (*addresses, named) if name})
+    return ImportedDomains({domain: await find_owner(domain) for domain in domains}, named)
 
 
 class PlannedAccounts:

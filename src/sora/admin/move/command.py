@@ -17,7 +17,7 @@ from sora.admin.terminal import (
     print_note,
     print_text,
 )
-from sora.storage.interfaces.account_parts import CELL_DATA
+from sora.storage.interfaces.account_parts import STAYING_DATA
 
 if TYPE_CHECKING:
     from sora.admin.move.mover import MoveReport
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 @click.command()
 @click.option("--email", callback=address_callback, help="An address of the account.")
-@click.option("--domain", callback=domain_callback, help="A domain, with all accounts that its home cell has.")
+@click.option("--domain", callback=domain_callback, help="A domain, with its whole organisation in its home cell.")
 @click.option("--to", "to_cell", metavar="CELL", help="The cell to move to.", type=RECORDED_TEXT)
 @click.option("--abort", is_flag=True, help="Undo a move that is not finished, and delete what it has copied.")
 @dry_run_option
@@ -78,7 +78,7 @@ def move(
     else:
         print_text(_describe_report(report))
         if report.outcome == "done":
-            print_note(f"these stay in {report.source}: {', '.join(CELL_DATA)}")
+            print_note(f"these stay in {report.source}: {', '.join(STAYING_DATA)}")
 
 
 def _describe_report(report: "MoveReport") -> str:

@@ -12,7 +12,7 @@ from twisted.internet.defer import CancelledError
 
 from sora import aio
 from sora.admin.move.objects import CellObjectCarrier
-from sora.admin.move.placement import copy_domain_rules
+from sora.app.cells.domain_rules import copy_domain_rules
 from sora.app.cells.node_presence import describe_node
 from sora.app.wiring.cells import CellMaintenance, check_for_set_back
 from sora.app.wiring.objects import make_key_ring
@@ -20,6 +20,7 @@ from sora.app.wiring.storage import OpenStorage
 from sora.core.errors import Busy, Impossible, NoSuchAccount, SoraError, Temporary
 from sora.storage.interfaces.cells import MOVE_LIFE_SIGN_INTERVAL, MovePhase, MoveRow, name_account_route, name_move
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
+from sora.storage.postgres.cells.domain_routes import report_organisation
 from sora.storage.postgres.cells.move_settling import switch_cells
 from sora.storage.postgres.cells.own_cell import OwnCell
 from sora.storage.postgres.cells.running_nodes import RunningNode, list_running_nodes
@@ -27,6 +28,7 @@ from sora.storage.postgres.moves.copier import RowCopier, update_member_addresse
 from sora.storage.postgres.moves.leftovers import find_in_cells
 from sora.storage.postgres.moves.marks import DRAIN_TIME, PAUSE_TIME, SourceMarks, TargetMarks
 from sora.storage.postgres.moves.obstacles import MoveContents, find_obstacles, list_domain_accounts, read_contents
+from sora.storage.postgres.moves.organisation_records import export_record
 
 T = TypeVar("T")
 
@@ -62,7 +64,7 @@ class MoveReport:
 
 @attrs.frozen
 class MoveSubject:
-    """An account or a domain, with the cell that has it."""
+    """An account, or the organisation of a domain, with the cell that has it."""
 
     name: str
     """A primary address or a domain."""
@@ -85,7 +87,13 @@ async def find_subject(cells: CellMaintenance, name: str) -> MoveSubject:
         placement = await directory.find_placement(name)
         if placement is None:
             raise NoSuchAccount(f"no cell has the domain {name}")
-        return MoveSubject(name, placement.home)
+        domains = (await cells.open_cell(placement.home)).store.domains
+        main = (await domains.read_alias_domains()).get(name, name)
+        linked = await domains.list_organisation_domains(main)
+        for record in await directory.list_moves():
+            if record.subject in linked:
+                return MoveSubject(record.subject, record.source, record)
+        return MoveSubject(main, placement.home)
     cell = await directory.find_reservation(name)
     if cell is None:
         raise NoSuchAccount(f"no cell has an account with the address {name}")
@@ -218,6 +226,8 @@ class AccountMover:
             try:
                 # This also tells the directory the quotas of domains, which the target then takes over.
                 await self._source.store.quotas.count_domains(older=0)
+                if (domain := self._subject.domain) is not None:
+                    await report_organisation(report.source, self._source.store.database, self._cells.directory, domain)
                 await self._take_over()
                 paused_at = await self._copy_and_leave()
             finally:
@@ -321,7 +331,8 @@ class AccountMover:
 
     async def _prepare_target(self, accounts: Collection[int]) -> None:
         contents = await self._check_contents(accounts, name_move(self._record))
-        await self._arriving.mark_arriving(accounts, contents.domains, contents.permanent_ids)
+        record = await export_record(self._source.store.database, self._subject.domain)
+        await self._arriving.mark_arriving(accounts, contents.domains, contents.permanent_ids, record)
         if self._subject.domain is None:
             for domain in contents.domains:
                 await copy_domain_rules(self._source.store, self._target.store, domain)

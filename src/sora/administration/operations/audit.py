@@ -8,6 +8,7 @@ import attrs
 
 from sora.administration.audit_details import find_same_actions
 from sora.administration.caller import AdministrationCaller
+from sora.administration.cells import list_all_keys
 from sora.administration.parameters import ADDRESS, DOMAIN, page_size
 from sora.rest.operation import OperationList, query
 from sora.rest.value_kinds import BOOLEAN, DATE_TIME, integer, text
@@ -73,6 +74,13 @@ class AskAudit:
         return not any(others) and self.daily_mail is None
 
 
+async def _list_own_keys(caller: AdministrationCaller) -> dict[str, datetime]:
+    """Return a customer's keys in all cells, except those whose name another cell has given to another owner."""
+    keys = await list_all_keys(caller)
+    foreign = {key.name for key in keys if key.domain not in caller.visible_domains}
+    return {key.name: key.created_at for key in keys if key.name not in foreign}
+
+
 @OPERATIONS.add("GET", "/audit")
 async def get_audit(caller: AdministrationCaller, command: AskAudit) -> Audit:
     """Return the audit log, latest first.
@@ -85,6 +93,7 @@ async def get_audit(caller: AdministrationCaller, command: AskAudit) -> Audit:
         email=command.email,
         domain=command.domain,
         own_domains=list(caller.visible_domains) or None,
+        own_keys={} if caller.is_provider else await _list_own_keys(caller),
         hidden_accounts=list(caller.closed_accounts) or None,
         who=command.who or command.key,
         action=command.action,

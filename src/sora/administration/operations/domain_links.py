@@ -7,7 +7,13 @@ import attrs
 
 from sora.administration.caller import AdministrationCaller
 from sora.administration.cells import list_domain_services
-from sora.administration.domains import check_alias, give_up_alias_domain, join_organisations
+from sora.administration.domains import (
+    find_home_domains,
+    give_up_alias_domain,
+    join_organisations,
+    prepare_alias,
+    rename_in_all_cells,
+)
 from sora.administration.operations.quotas import ClaimedDomain, OneDomain
 from sora.administration.parameters import DOMAIN
 from sora.core.errors import Impossible
@@ -54,7 +60,8 @@ async def list_domain_links(caller: AdministrationCaller, command: ListDomainLin
         organisations += await services.store.domains.list_organisations()
         aliases |= await services.store.domains.read_alias_domains()
     return DomainLinks(
-        tuple(map(Organisation, sorted(organisations))), tuple(AliasDomain(*pair) for pair in sorted(aliases.items()))
+        tuple(map(Organisation, sorted(set(organisations)))),
+        tuple(AliasDomain(*pair) for pair in sorted(aliases.items())),
     )
 
 
@@ -73,7 +80,8 @@ async def link_domains(caller: AdministrationCaller, command: LinkDomains) -> Or
     Groups, lists and shared mailboxes then cross them. `anyone` and the groups of the user directory include all.
     """
     await join_organisations(caller, command.domain, command.other_domain, widen_anyone=command.widen_anyone)
-    return Organisation(await caller.services.store.domains.list_organisation_domains(command.domain))
+    domains = await find_home_domains(caller, command.domain)
+    return Organisation(await domains.list_organisation_domains(command.domain))
 
 
 @attrs.frozen
@@ -103,7 +111,7 @@ class NameMainDomain(ClaimedDomain):
 @OPERATIONS.add("PUT", "/domains/{domain}/alias", in_domain=False, also_recorded_as=("domains add-alias",))
 async def add_alias_domain(caller: AdministrationCaller, command: NameMainDomain) -> AliasDomain:
     """Make a domain without addresses an alias of another: for mail, for sending and for signing in."""
-    await check_alias(caller, command.domain, command.main_domain, served_domain=command.main_domain)
+    caller = await prepare_alias(caller, command.domain, command.main_domain, served=command.main_domain)
     await caller.services.store.domains.add_alias_domain(command.domain, command.main_domain)
     return AliasDomain(command.domain, command.main_domain)
 
@@ -111,7 +119,7 @@ async def add_alias_domain(caller: AdministrationCaller, command: NameMainDomain
 @OPERATIONS.add("DELETE", "/domains/{domain}/alias", in_domain=False, also_recorded_as=("domains remove-alias",))
 async def remove_alias_domain(caller: AdministrationCaller, command: OneDomain) -> None:
     """End an alias domain. Its addresses then take no mail and no sign-ins."""
-    await give_up_alias_domain(caller.services.store, command.domain)
+    await give_up_alias_domain(caller, command.domain)
 
 
 @attrs.frozen
@@ -122,6 +130,5 @@ class RenameDomain(OneDomain):
 @OPERATIONS.add("POST", "/domains/{domain}/rename", in_domain=False, also_recorded_as=("domains rename",))
 async def rename_domain(caller: AdministrationCaller, command: RenameDomain) -> AliasDomain:
     """Give the accounts, groups and shared mailboxes of a domain to a new or linked one, whose alias it becomes."""
-    await check_alias(caller, command.domain, command.main_domain, served_domain=command.domain)
-    await caller.services.store.domains.rename_domain(command.domain, command.main_domain)
+    await rename_in_all_cells(caller, command.domain, command.main_domain)
     return AliasDomain(command.domain, command.main_domain)

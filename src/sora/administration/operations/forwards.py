@@ -14,7 +14,7 @@ from sora.administration.cells import (
     list_domain_services,
     list_group_parts,
 )
-from sora.administration.domains import refuse_new_domains
+from sora.administration.domains import find_organisation, refuse_new_domains
 from sora.administration.operations.domains import NEW_DOMAIN_HELP
 from sora.administration.parameters import DOMAIN, NEW_ADDRESS, OneAccount, page_size
 from sora.core.errors import Impossible, NoSuchAccount
@@ -111,6 +111,7 @@ def make_forward_editor(caller: AdministrationCaller) -> ForwardEditor:
         services.forward_rules,
         find_cell_accounts=find_cell_accounts,
         may_see=caller.may_see,
+        may_follow=caller.may_follow,
         refuses_inherited=True,
     )
 
@@ -243,7 +244,20 @@ async def set_forward(caller: AdministrationCaller, command: SetForward) -> Chec
         is_list=before.is_list,
     )
     await accounts.set_forward(account.id, forward)
+    if forward.members_may_send and caller.is_provider:
+        await _warn_of_foreign_members(caller, account)
     return await get_forward(caller, OneAccount(email=email))
+
+
+async def _warn_of_foreign_members(caller: AdministrationCaller, account: AccountRow) -> None:
+    """Name a domain of this server whose people cannot send as a list."""
+    stored = await caller.services.store.accounts.find_forward(account.id)
+    unbound = [one for one in (stored.targets if stored else ()) if not (one.is_account or one.is_group)]
+    for domain in sorted({one.address.rpartition("@")[2] for one in unbound}):
+        organisation = await find_organisation(caller, domain)
+        if organisation is not None and account.address.rpartition("@")[2] not in organisation.domains:
+            caller.notices.add(f"members in {domain} cannot send as {account.address}, unless you link the domains")
+            return
 
 
 def _is_unowned_in(catch_all: str, target: ForwardTarget) -> bool:

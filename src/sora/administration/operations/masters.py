@@ -3,6 +3,7 @@
 # ruff: noqa: RUF009  the calls declare attrs fields
 
 from collections.abc import Callable
+from contextlib import suppress
 from datetime import datetime
 from http import HTTPStatus
 from typing import Any
@@ -10,14 +11,17 @@ from typing import Any
 import attrs
 
 from sora.administration.caller import AdministrationCaller
+from sora.administration.cells import list_all_keys, list_domain_services
 from sora.administration.operations.accounts import HASH, choose_password
+from sora.administration.organisations import make_customer, warn_of_new_customer
 from sora.administration.parameters import DOMAIN
 from sora.auth import api_key
 from sora.auth.claims import MASTER_NAME_PATTERN
+from sora.core.errors import Temporary
 from sora.rest.operation import NoParameters, OperationList, RequiredMembers, body, path, query
 from sora.rest.value_kinds import BOOLEAN, DATE_TIME, NETWORK, AuditRule, ValueRole, integer, list_of, text
 from sora.self_service.passwords import PASSWORD, PROTOCOL, check_expiry
-from sora.storage.interfaces.api_keys import ApiKeyAccess, ApiKeyRow, NewApiKey
+from sora.storage.interfaces.api_keys import ApiKeyAccess, ApiKeyRow, ApiKeyStore, NewApiKey
 from sora.storage.interfaces.masters import MasterRow, NewMaster, PastMasterUse
 
 OPERATIONS = OperationList()
@@ -153,7 +157,7 @@ class Keys:
 @OPERATIONS.add("GET", "/api-keys", in_domain=False)
 async def list_api_keys(caller: AdministrationCaller, command: NoParameters) -> Keys:
     """List the keys of this API, except the one in the configuration."""
-    return Keys(tuple(await caller.services.store.api_keys.list_keys()))
+    return Keys(tuple(await list_all_keys(caller)))
 
 
 @attrs.frozen
@@ -204,7 +208,8 @@ class NewKey:
 async def create_api_key(caller: AdministrationCaller, command: CreateKey) -> NewKey:
     """Create a random API key."""
     check_expiry(command.expires_at, caller.services.now())
-    key = api_key.generate_key()
+    key, domains = api_key.generate_key(), [] if command.domain is None else [command.domain]
+    await warn_of_new_customer(caller, domains)
     await caller.services.store.api_keys.add(
         NewApiKey(
             name=command.name,
@@ -214,6 +219,9 @@ async def create_api_key(caller: AdministrationCaller, command: CreateKey) -> Ne
             expires_at=command.expires_at,
         )
     )
+    # The key is shown only now. If its domain's cell is away, its first call repeats this.
+    with suppress(Temporary):
+        await make_customer(caller, domains)
     return NewKey(command.name, key)
 
 
@@ -225,4 +233,14 @@ class OneKey:
 @OPERATIONS.add("DELETE", "/api-keys/{name}", in_domain=False, also_recorded_as=("api-keys revoke",))
 async def revoke_api_key(caller: AdministrationCaller, command: OneKey) -> None:
     """Revoke an API key at once. The record of its calls is kept."""
-    await caller.services.store.api_keys.revoke(command.name)
+    await (await _find_key_store(caller, command.name)).revoke(command.name)
+
+
+async def _find_key_store(caller: AdministrationCaller, name: str) -> ApiKeyStore:
+    """Return the keys of the cell that has a name. The own cell comes first, and needs no other to answer."""
+    own = caller.services.store.api_keys
+    if all(key.name != name for key in await own.list_keys()):
+        for services in await list_domain_services(caller, None):
+            if any(key.name == name for key in await services.store.api_keys.list_keys()):
+                return services.store.api_keys
+    return own

@@ -2,20 +2,22 @@
 
 # ruff: noqa: RUF009  the calls declare attrs fields
 
+from http import HTTPStatus
 from typing import Final
 
 import attrs
 
 from sora.administration.caller import AdministrationCaller
 from sora.administration.cells import list_domain_services
+from sora.administration.domains import find_organisation
 from sora.administration.operations.quotas import OneDomain, Same
-from sora.administration.organisations import change_terms, find_organisation
-from sora.administration.parameters import page_size
+from sora.administration.organisations import change_terms, create_customer
+from sora.administration.parameters import DOMAIN, page_size
 from sora.core.errors import NoSuchAccount
 from sora.core.organisation_states import OrganisationState
 from sora.rest.json_values import make_answer
 from sora.rest.operation import OperationList, body, query
-from sora.rest.value_kinds import BOOLEAN, AuditRule, choice, integer, nullable, text
+from sora.rest.value_kinds import BOOLEAN, AuditRule, ValueRole, choice, integer, nullable, text
 from sora.storage.interfaces.domains import AccountCounts, OrganisationRow
 
 OPERATIONS = OperationList()
@@ -31,6 +33,8 @@ _CONTACT: Final = text(
     0, 200, check=_check_contact, pattern="^[ -~]*$", examples=["billing@example.org"], audit=AuditRule.VALUE
 )
 _LIMIT: Final = nullable(integer(0))
+_ACCOUNTS_HELP: Final = "Accounts, with lists and teams; null: no limit."
+_RECIPIENTS_HELP: Final = "Recipients of all accounts within an hour; null: no limit."
 
 
 @attrs.frozen
@@ -87,14 +91,29 @@ async def get_organisation(caller: AdministrationCaller, command: OneDomain) -> 
 
 
 @attrs.frozen
+class CreateOrganisation:
+    domain: str = body(DOMAIN, "The customer's domain.", role=ValueRole.CLAIMED_DOMAIN)
+    max_accounts: int | None = body(_LIMIT, _ACCOUNTS_HELP, None)
+    max_recipients: int | None = body(_LIMIT, _RECIPIENTS_HELP, None)
+
+
+@OPERATIONS.add(
+    "POST", "/organisations", status=HTTPStatus.CREATED, in_domain=False, also_recorded_as=("organisations create",)
+)
+async def create_organisation(caller: AdministrationCaller, command: CreateOrganisation) -> CountedOrganisation:
+    """Create a prepared customer, unless its domain is taken."""
+    terms = attrs.asdict(command) | {"state": OrganisationState.PREPARED}
+    await create_customer(caller, terms.pop("domain"), terms)
+    return await get_organisation(caller, OneDomain(domain=command.domain))
+
+
+@attrs.frozen
 class SetOrganisation(OneDomain):
     state: OrganisationState | Same = body(
         choice(OrganisationState), "The state. No account's own state changes.", Same.AS_BEFORE
     )
-    max_accounts: int | Same | None = body(_LIMIT, "Accounts, with lists and teams; null: no limit.", Same.AS_BEFORE)
-    max_recipients: int | Same | None = body(
-        _LIMIT, "Recipients of all accounts within an hour; null: no limit.", Same.AS_BEFORE
-    )
+    max_accounts: int | Same | None = body(_LIMIT, _ACCOUNTS_HELP, Same.AS_BEFORE)
+    max_recipients: int | Same | None = body(_LIMIT, _RECIPIENTS_HELP, Same.AS_BEFORE)
     strangers: bool | Same = body(
         BOOLEAN, "Its people can neither find each other nor share mailboxes.", Same.AS_BEFORE
     )

@@ -313,7 +313,9 @@ class ProfileWriter:
         self._plan = plan
         self._command = plan.command
         self._rules = caller.services.forward_rules
-        self._forwards = ForwardEditor(store.accounts, self._rules, may_see=caller.may_see)
+        self._forwards = ForwardEditor(
+            store.accounts, self._rules, may_see=caller.may_see, may_follow=caller.may_follow
+        )
 
     async def create_account(self) -> PermanentId:
         """Create the account, and give it everything else that the plan has."""

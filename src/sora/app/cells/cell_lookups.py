@@ -16,6 +16,7 @@ from sora.core.ids import AccountId
 from sora.core.quota import QuotaRoom
 from sora.observe import metrics
 from sora.storage.interfaces.accounts import LoginAccount, RecipientRow, SignInStore
+from sora.storage.interfaces.api_keys import ApiKey
 from sora.storage.interfaces.audit_trail import AuditEvent
 from sora.storage.interfaces.deliveries import Delivery
 from sora.storage.interfaces.single_sign_on import ProviderLink
@@ -68,6 +69,34 @@ class CellQueries:
             self._reactor,
             lambda: DatabaseUnavailable("the account's database does not answer, try again later"),
         )
+
+    async def find_api_key(self, hash: bytes) -> ApiKey | None:
+        """Return a key of another cell. A cell that is away matters only if no other one has the key."""
+
+        async def find_key(store: PostgresStore) -> ApiKey | None:
+            if (key := await store.api_keys.find(hash)) is not None:
+                # A restored database may have keys that were revoked.
+                await store.accounts.check_addresses()
+            return key
+
+        failure: Temporary | None = None
+        for cell in await self.router.ask(self.router.directory.list_cells):
+            try:
+                if cell.name != self.own and (key := await self.query_cell(cell.name, find_key)) is not None:
+                    return key
+            except Temporary as error:
+                failure = error
+        if failure is not None:
+            raise failure
+        return None
+
+    async def find_store(self, address: str) -> PostgresStore:
+        """Return the store of an address's cell; the own one if the directory does not tell."""
+        cell = None
+        with suppress(DatabaseUnavailable):
+            await self.router.refresh()
+            cell = await self.router.find_cell(address)
+        return self.store if cell is None or cell == self.own else await self._cells.reach_store(cell)
 
     async def follow_move(self, name: str, cell: str, query: Callable[[PostgresStore], Awaitable[T]]) -> tuple[str, T]:
         """Return the cell that answers for a name, with its answer. If `cell` no longer has it, ask the new one."""
@@ -150,8 +179,8 @@ class AllCellsLookup(LookupWrapper):
                     return True
             except Temporary as error:
                 failure = error
-            if cell == first:
-                cells += [other for other in await self._cells.router.list_domain_cells(domain) if other != first]
+            if cell == first and (placement := await self._cells.router.find_placement(domain)) is not None:
+                cells += sorted({placement.home, *placement.cells} - {first})
         if failure is not None:
             raise failure
         return False

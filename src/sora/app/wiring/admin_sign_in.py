@@ -2,7 +2,7 @@
 
 import time
 from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import attrs
 
@@ -19,6 +19,11 @@ from sora.config.model import Configuration
 from sora.config.servers import HTTP_API, ServerSection
 from sora.servers.dashboard.people import AdminPagePeople
 from sora.servers.http.browser_sign_in import BrowserSignIn
+from sora.storage.interfaces.accounts import SignInStore
+from sora.storage.interfaces.mail_store import MailStore
+
+if TYPE_CHECKING:
+    from sora.app.cells.cell_lookups import CellQueries
 
 COOKIE: Final = "sora-admin"
 IDLE_MAX: Final = 3_600.0
@@ -40,15 +45,24 @@ class AdminPageAuthentication:
     """Checks passwords for all admin pages of a process. It runs from its creation until `stop`."""
 
     def __init__(
-        self, configuration: Configuration, storage: OpenStorage, reactor: Reactor, run_in_thread: BlockingRun
+        self,
+        configuration: Configuration,
+        storage: OpenStorage,
+        reactor: Reactor,
+        run_in_thread: BlockingRun,
+        cells: "CellQueries | None",
     ) -> None:
-        self._store = storage.store
+        accounts: SignInStore = storage.store.accounts
+        if cells is not None:
+            from sora.app.cells.cell_lookups import AllCellsSignIns
+
+            accounts = AllCellsSignIns(cells, accounts)
         self._reactor = reactor
         self._run_in_thread = run_in_thread
         # Without masters and bearer tokens, which must not give the rights of an administrator.
         self._authenticator = make_authenticator(
             configuration.auth,
-            storage.store.accounts,
+            accounts,
             reactor,
             rules_of_servers=_list_page_rules(configuration),
             directory=storage.user_directory,
@@ -56,17 +70,18 @@ class AdminPageAuthentication:
         self._authenticator.start()
 
     def make_sign_in(
-        self, configuration: Configuration, server: ServerSection, people: AdminPagePeople
+        self, configuration: Configuration, server: ServerSection, store: MailStore, people: AdminPagePeople
     ) -> BrowserSignIn:
-        """Return the sign-in of a server. Its tokens have their own key, so those of the webmail are not valid."""
-        store = self._store
+        """Return a server's sign-in to one store. Its tokens have their own key, so the webmail's are not valid."""
         update_authenticator(self._authenticator, configuration.auth, _list_page_rules(configuration))
         is_private = partial(
             permits_plaintext,
             insecure_auth=configuration.insecure_auth(server),
             trusted_networks=configuration.auth.trusted_networks,
         )
-        gate = SignInGate(self._authenticator, "http", is_private, rules=_make_page_rules(configuration, server))
+        gate = SignInGate(
+            self._authenticator, "http", is_private, rules=_make_page_rules(configuration, server), for_all_cells=True
+        )
         sessions = TokenSessions(
             store.sessions,
             store.accounts,

@@ -33,7 +33,7 @@ from sora.recovery.states import Activity
 from sora.servers.acme.http_challenges import AcmeChallengeResponder
 from sora.servers.acme.tls_alpn_challenges import ValidationFactory
 from sora.servers.admin_api.calls import ApiCallerLookup, ApiCallHandler
-from sora.servers.dashboard.people import AdminPagePeople
+from sora.servers.dashboard.people import AdminPagePeople, AdminPageSessions
 from sora.servers.dashboard.responder import DashboardResponder
 from sora.servers.http.autoconfig import SERVER_LIMITS, AutoconfigResponder
 from sora.servers.http.connection_limits import HttpConnectionLimits
@@ -42,6 +42,7 @@ from sora.servers.http.server import CONNECTIONS_MAX, ApiFactory, HttpServerLimi
 if TYPE_CHECKING:
     from sora.app.wiring.admin_sign_in import AdminPageAuthentication
     from sora.servers.http.browser_sign_in import BrowserSignIn
+    from sora.storage.interfaces.mail_store import MailStore
 
 THREADS_MAX: Final = 2
 """Threads that hash passwords, which must not block requests to the other processes."""
@@ -103,16 +104,18 @@ class HttpApiServers:
         _ = services.scripts, services.deliverer
         return services
 
-    def _make_call_handler(self, server: ServerSection, people: AdminPagePeople) -> ApiCallHandler:
+    def _make_call_handler(self, server: ServerSection, people: AdminPageSessions) -> ApiCallHandler:
         configuration, reactor = self._configuration, self._reactor
         services = self._make_services(find_hostname(configuration, server))
         gate, configured_key = self._services.storage.gate, None if server.api_key is None else server.api_key.reveal()
         if is_example_key(configured_key or ""):
             self.log.warn("{remark}", event="remark", remark=f"servers.{server.name}.api_key {EXAMPLE_KEY_WARNING}")
         may_sign_in = None if gate is None else partial(gate.allows, Activity.SIGN_IN)
+        cells = self._services.cell_queries
+        find_key = None if cells is None else cells.find_api_key
         return ApiCallHandler(
             OPERATIONS,
-            ApiCallerLookup(self._store.api_keys, configured_key, reactor, may_sign_in),
+            ApiCallerLookup(self._store.api_keys, configured_key, reactor, may_sign_in, find_key),
             services,
             audit_kept=server.audit_kept,
             message_max=configuration.limits.message_max,
@@ -120,18 +123,33 @@ class HttpApiServers:
         )
 
     def _make_admin_handler(self, server: ServerSection) -> RequestHandler:
-        people = AdminPagePeople(self._store.administrators, partial(self._make_sign_in, server))
+        people = self._make_admin_sessions(server)
         appearance = make_appearance(self._configuration.appearance)
         return DashboardResponder(self._make_call_handler(server, people), people, appearance)
 
-    def _make_sign_in(self, server: ServerSection, people: AdminPagePeople) -> "BrowserSignIn":
+    def _make_admin_sessions(self, server: ServerSection) -> AdminPageSessions:
+        def make_people(store: "MailStore") -> AdminPagePeople:
+            return AdminPagePeople(store.administrators, partial(self._make_sign_in, server, store))
+
+        if (cells := self._services.cell_queries) is None:
+            return make_people(self._store)
+        from sora.app.cells.admin_sessions import AllCellsAdminSessions
+        from sora.app.wiring.admin_sign_in import COOKIE
+
+        return AllCellsAdminSessions(cells, COOKIE, make_people)
+
+    def _make_sign_in(self, server: ServerSection, store: "MailStore", people: AdminPagePeople) -> "BrowserSignIn":
         from sora.app.wiring.admin_sign_in import AdminPageAuthentication
 
         if self._authentication is None:
             self._authentication = AdminPageAuthentication(
-                self._configuration, self._services.storage, self._reactor, self._run_in_thread
+                self._configuration,
+                self._services.storage,
+                self._reactor,
+                self._run_in_thread,
+                self._services.cell_queries,
             )
-        return self._authentication.make_sign_in(self._configuration, server, people)
+        return self._authentication.make_sign_in(self._configuration, server, store, people)
 
     async def _ask_processes(self, request: ProcessRequest[D, A], details: D) -> list[A]:
         """Send a request to all processes through the parent, because other processes serve mail."""

@@ -17,6 +17,7 @@ from sora.recovery.journal.fence import JournalFence
 from sora.storage.interfaces.cells import CELL_NUMBER_MAX, CellRow, LostAccounts, MovePhase, MoveRow, OutdatedAccount
 from sora.storage.postgres.cells.account_revival import revive_lost_accounts
 from sora.storage.postgres.cells.comparison import compare_cell
+from sora.storage.postgres.cells.domain_routes import report_domains
 from sora.storage.postgres.cells.move_settling import end_unrecorded_moves, settle_move
 from sora.storage.postgres.cells.own_cell import OwnCell
 from sora.storage.postgres.connection.database_client import DatabaseClient
@@ -173,6 +174,7 @@ class CellMaintenance:
             await self.directory.add_cell(attrs.evolve(cell, is_open=cell.number == 0))
             await own_cell.report_missing(name, self.directory)
             await own_cell.report_accounts(name, self.directory)
+            await report_domains(name, own_cell.database, self.directory)
         return await self.directory.find_cell(name)
 
     @asynccontextmanager

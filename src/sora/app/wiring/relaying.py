@@ -63,7 +63,7 @@ def make_relay_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
     )
     if cells is not None and configuration.cells is not None:
         interval = configuration.cells.refresh_interval
-        yield HandOverReceiver(cells, courier, store.accounts, clock=reactor, interval=interval)
+        yield HandOverReceiver(cells, courier, store.accounts, store.domains, clock=reactor, interval=interval)
     if (section := configuration.relay_queue).enabled:
         from sora.jobs.left_queue import LeftQueueMover
 

@@ -66,7 +66,7 @@ class LinksOfCells:
         router, domain = self._cell.router, address.rpartition("@")[2]
         name = await router.find_cell(address)
         if self._reach_store is not None and name is not None and name == await router.find_cell(domain):
-            placement = await router.ask(lambda: router.directory.find_placement(domain))
+            placement = await router.find_placement(domain)
             if placement is not None and placement.home != name:
                 name = await router.ask(lambda: router.directory.find_reservation(address)) or placement.home
         return None if name == self._cell.name else name

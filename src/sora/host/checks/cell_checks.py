@@ -13,11 +13,12 @@ if TYPE_CHECKING:
 
 
 async def check_cells(service: ExaminedService) -> list[DoctorFinding]:
-    """Check that the directory answers, that each cell is usable and has nodes, and that no move is unfinished."""
+    """Check that the directory answers, that each cell has nodes and routes, and that no move is unfinished."""
     configuration = service.configuration
     if configuration.cells is None:
         return skip_check("the configuration has no [cells]")
     from sora.app.wiring.cells import open_cells
+    from sora.storage.postgres.cells.domain_routes import find_wrong_routes
     from sora.storage.postgres.cells.own_cell import OwnCell
     from sora.storage.postgres.cells.running_nodes import list_running_nodes
 
@@ -50,6 +51,8 @@ async def check_cells(service: ExaminedService) -> list[DoctorFinding]:
                             text = f"the mail of {cell.name} waits, because its database may be an old copy"
                             step = "start one of its nodes, and run `sora-admin doctor addresses` there"
                             findings.append(make_error(text, step))
+                        wrong = await find_wrong_routes(cell.name, database, cells.directory)
+                        findings += [_describe_route(domain, cell.name, route) for domain, route in wrong.items()]
                         if running := await list_running_nodes(database):
                             nodes[cell.name] = running
                         elif await OwnCell(database).read_object_store() is not None:
@@ -71,6 +74,13 @@ async def check_cells(service: ExaminedService) -> list[DoctorFinding]:
     except SoraError as error:
         findings.append(make_error(str(error), "check [cells.directory] and its database"))
     return findings + await _compare_nodes(service, nodes)
+
+
+def _describe_route(domain: str, cell: str, route: str | None) -> DoctorFinding:
+    if route is None:
+        return make_error(f"{domain} of {cell} has no route, so its mail is refused", "run `sora-admin cells sync`")
+    step = f"run `sora-admin cells sync`; if this stays, `sora-admin cells place {domain} {cell}`"
+    return make_error(f"the organisation of {domain} is in {cell}, but the domain is routed to {route}", step)
 
 
 async def _compare_nodes(service: ExaminedService, nodes: Mapping[str, Sequence["RunningNode"]]) -> list[DoctorFinding]:

@@ -1,5 +1,6 @@
 """Finds lists and teams that reach nobody, targets that get no mail, and what keeps forwards from leaving."""
 
+import shlex
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
@@ -61,6 +62,15 @@ def _check_way_out(service: ExaminedService) -> Iterator[DoctorFinding]:
         yield make_warning("backups cannot read postsrsd's secret, which a restored host needs for bounces", again)
 
 
+def _describe_unbound_members(service: ExaminedService, address: str, members: list[str]) -> DoctorFinding:
+    text = (
+        f"{address} knows these members only by address, so they cannot send as it, and the next holder of an address "
+        f"gets its mail: {', '.join(members)}"
+    )
+    command = service.format_command(shlex.join(["forwards", "add", address, *members]))
+    return make_warning(text, f"remove those that are other people by now, and run {command}")
+
+
 async def _check_targets(service: ExaminedService) -> list[DoctorFinding]:
     """Check whether the targets of this database's forwards can get mail."""
     storage = service.storage
@@ -92,6 +102,8 @@ async def _check_targets(service: ExaminedService) -> list[DoctorFinding]:
                 text = f"{address} has targets that get no mail: {', '.join(review.missing[:NAMED_TARGETS_MAX])}"
                 step = f"{service.format_command(f'forwards remove {address} TARGET')} removes one"
                 findings.append(make_warning(text, step))
+            if unbound := await reviewer.list_unbound_members(address, forward):
+                findings.append(_describe_unbound_members(service, address, unbound))
             if missed := review.missed_members:
                 named = ", ".join(missed[:NAMED_TARGETS_MAX])
                 text = f"{address} misses {len(missed)} members that its groups have in the user directory: {named}"

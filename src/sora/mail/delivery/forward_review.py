@@ -1,17 +1,20 @@
 """Finds the targets of a forward that get no mail, and the lists that reach nobody."""
 
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import attrs
 
+from sora.core.account_states import AccountKind
+from sora.core.address import parse_recipient
 from sora.core.errors import Temporary
 from sora.core.ids import PermanentId
 from sora.mail.delivery.forwards import ForwardRules, find_holders, update_addresses
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 
 if TYPE_CHECKING:
-    from sora.storage.interfaces.accounts import AccountStore
+    from sora.storage.interfaces.accounts import AccountStore, RecipientRow
 
 DomainStores = Callable[[str], Awaitable["Sequence[AccountStore]"]]
 """Returns the accounts of each cell that has a part of a domain. Raises temporary errors."""
@@ -58,6 +61,25 @@ class ForwardReviewer:
         reaches_nobody = not await self._reaches_reader(present, set())
         missed_members = await self._list_missed_members(forward)
         return ForwardReview(forward, tuple(target.address for target in missing), missed_members, reaches_nobody)
+
+    async def list_unbound_members(self, address: str, forward: ForwardRow) -> list[str]:
+        """Return the targets of a list or a leaver that are stored as addresses, but are accounts of the same owner."""
+        unbound = [one.address for one in forward.targets if not (one.is_account or one.is_group)]
+        owner = await self._find_account(address) if unbound else None
+        # A user's own forward to another domain is meant to be an address.
+        if owner is None or not (forward.is_list or forward.members_may_send or owner.kind is AccountKind.LEAVER):
+            return []
+        return [one for one in unbound if (holder := await self._find_account(one)) and owner.has_same_owner(holder)]
+
+    async def _find_account(self, address: str) -> "RecipientRow | None":
+        """Return the account of any cell that has an address. A catch-all does not count."""
+        parsed = parse_recipient(address)
+        with suppress(Temporary):
+            for store in await self._list_stores(parsed.domain):
+                row = (await store.find_recipients([str(parsed)])).get(str(parsed))
+                if row is not None and not (row.is_elsewhere or row.is_given_up):
+                    return row
+        return None
 
     async def _list_missed_members(self, forward: ForwardRow) -> tuple[str, ...]:
         """Return those whom the groups of a forward lack, except those that it reaches in another way."""

@@ -122,20 +122,20 @@ class ForwardEditor:
         *,
         find_cell_accounts: "Callable[[str], Awaitable[AccountStore]] | None" = None,
         may_see: Callable[[str], bool] = lambda _: True,
-        binds_unseen: bool = True,
+        may_follow: Callable[[str], bool] = lambda _: True,
         refuses_inherited: bool = False,
     ) -> None:
         """`find_cell_accounts` returns the accounts of the cell that has an address.
 
         A new target that fails `may_see` is accepted or refused like an outside address, whether or not it exists.
-        `binds_unseen`: it still follows its account, if that is in the same organisation.
+        A new target that fails `may_follow` stays an address, so that its account's later names do not show.
         `refuses_inherited`: raise `AddressInherited` for a new target that is an alias which a leaver had.
         """
         self._accounts = accounts
         self._rules = rules
         self._find_cell_accounts = find_cell_accounts
         self._may_see = may_see
-        self._binds_unseen = binds_unseen
+        self._may_follow = may_follow
         self._refuses_inherited = refuses_inherited
 
     async def read_forward(self, account: AccountId) -> ForwardRow | None:
@@ -182,6 +182,8 @@ class ForwardEditor:
                 await search.check_target(text, [target] if seeks_loops and self._may_see(text) else [])
                 if text not in known and not target.is_account and self._may_see(text):
                     await self._refuse_own_address(text)
+                if target.is_account and target != known.get(text) and not await self._may_bind(address, target):
+                    target = ForwardTarget(target.address)
             targets.append(target)
         # A member may have been renamed to the address of a deleted one. Then the address stands for both.
         wanted = set(texts)
@@ -229,9 +231,19 @@ class ForwardEditor:
         if self._may_see(text):
             return await self._look_up_target(text, known)
         unchecked = known or self._make_outside_target(text)
-        found = await self._look_up_target(text, unchecked) if self._binds_unseen else unchecked
+        found = await self._look_up_target(text, unchecked) if self._may_follow(text) else unchecked
         # Not even the spelling shows whether an account has the address.
         return found if found.address == text else unchecked
+
+    async def _may_bind(self, owner: str, target: ForwardTarget) -> bool:
+        """Tell whether a forward may follow a new member. The database itself judges those of its own cell."""
+        if not self._may_follow(target.address):
+            return False
+        store = await self._choose_store(target.address)
+        if store is self._accounts or target.address.rpartition("@")[2] == owner.rpartition("@")[2]:
+            return True
+        (holder,) = await find_holders(store, [target.address])
+        return holder is None or isinstance(holder, AccountMoved) or not holder.is_customer
 
     async def _look_up_target(self, text: str, known: ForwardTarget | None) -> ForwardTarget:
         """Return the account that has an address; `known` if there is none."""

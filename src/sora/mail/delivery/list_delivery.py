@@ -214,7 +214,9 @@ class ListDelivery:
 
         # The failure of a message without a sender is reported to nobody, so its only copy must not leave.
         is_unreported = bool(outside) and not (self._delivery.envelope.sender or is_taken_here)
-        keeps_copy = forward.forward.keep_copy or obstacle is not None or is_unreported
+        # A lock may last until the organisation ends, and then its export must have a person's mail.
+        is_paused = bool(outside) and not (row.organisation_state.rules.sends_mail or forward.forward.is_list)
+        keeps_copy = forward.forward.keep_copy or obstacle is not None or is_unreported or is_paused
 
         # Nobody reads the mailbox of a list, unless the list is set to keep copies.
         is_read_here = forward.forward.keep_copy or (keeps_copy and not forward.forward.is_list)
@@ -276,7 +278,7 @@ class ListDelivery:
             return SPAM_OBSTACLE
         if not self._services.rules.has_relay:
             return _NO_RELAY_OBSTACLE
-        return None if owner.state.rules.sends_mail else _INACTIVE_OBSTACLE
+        return None if owner.forwards_mail else _INACTIVE_OBSTACLE
 
     def _is_taken_here(self, found: ExpandedTargets) -> bool:
         """Tell whether an account of this database has the message, or will get it."""

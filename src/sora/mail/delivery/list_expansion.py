@@ -250,7 +250,7 @@ class ListExpansion:
                 raise AddressPassesOn(describe_undecided_address(target.address))
             if holder.permanent_id in found.path:
                 found.obstacle = _LOOP_OBSTACLE
-            elif found.owner is not None and found.owner.organisation != holder.organisation:
+            elif found.owner is not None and found.owner.is_foreign_target(target, holder):
                 _sort_foreign_target(target.address, holder, found)
             elif await self._gets_copy(holder, found):
                 found.here.append(_make_member_target(target.address, holder, found.original_recipient))
@@ -277,18 +277,24 @@ class ListExpansion:
         return is_queued and not member.refuses_mail and await self._is_foreign_forward(found.path[-1], member)
 
     async def _is_foreign_forward(self, owner: PermanentId, member: RecipientRow) -> bool:
-        """Tell whether the account with a forward, which may be in any cell, is outside a member's organisation."""
+        """Tell whether the account with a forward, which may be in any cell, has another owner than a member."""
         location = (await self._services.accounts.locate_accounts([owner])).get(owner)
         if location is None or location.address.rpartition("@")[2] == member.address.rpartition("@")[2]:
             return False
-        # Linked domains are in one cell.
         (row,) = await find_holders(self._services.accounts, [location.address])
-        return not isinstance(row, RecipientRow) or row.organisation != member.organisation
+        if isinstance(row, RecipientRow):
+            return not row.has_same_owner(member)
+        # Linked domains are in one cell.
+        cells = self._services.cells
+        placement = None if cells is None else await cells.find_placement(location.address.rpartition("@")[2])
+        return member.is_customer or placement is None or placement.is_customer
 
     async def _identify_holder(self, address: str) -> PermanentId | None:
-        """Return the account of any cell that receives the mail for an address."""
+        """Return the account of any cell that receives the mail for an address, unless its domain is not served."""
         cells, parsed = self._services.cells, parse_recipient(address)
         if cells is None or await cells.find_route(str(parsed)) is None:
+            return None
+        if (placement := await cells.find_placement(parsed.domain)) is not None and not placement.is_served:
             return None
         return await locate_holder(self._services.accounts, address)
 

@@ -115,7 +115,7 @@ class EmptyListFinder:
             elif target.permanent_id not in (None, holder.permanent_id):
                 # The member has been renamed in this moment.
                 return True
-            elif holder.organisation != row.organisation:
+            elif row.is_foreign_target(target, holder):
                 return True
             elif not holder.state.rules.gets_list_mail:
                 continue

@@ -257,11 +257,12 @@ class ScriptOutcomes:
 
     # ------------------------------------------------------------ sending
 
-    def _find_sending_obstacle(self, recipient: RecipientRow) -> str | None:
+    def _find_sending_obstacle(self, recipient: RecipientRow, *, is_redirect: bool = False) -> str | None:
         """Return why no mail of an account can leave, or None."""
         if not self._has_relay:
             return "no relay is configured"
-        return None if recipient.state.rules.sends_mail else "the account is not active"
+        may_send = recipient.forwards_mail if is_redirect else recipient.state.rules.sends_mail
+        return None if may_send else "the account is not active"
 
     async def _add_redirects(
         self,
@@ -273,7 +274,8 @@ class ScriptOutcomes:
     ) -> list[RememberedKey] | None:
         """Add redirects to `sending` and return their rate limit keys; None if the message must be kept instead."""
         recipient = arrival.recipient
-        reason = self._find_sending_obstacle(recipient) or self._redirects.find_loop_reason(message, recipient.address)
+        obstacle = self._find_sending_obstacle(recipient, is_redirect=True)
+        reason = obstacle or self._redirects.find_loop_reason(message, recipient.address)
         counted = None if reason else await self._redirects.claim_rate_slots(recipient.account, len(redirects))
         if counted is None:
             self.log.warn(

@@ -56,8 +56,9 @@ class DomainOwnerCheck:
         remedy = f"`sora-admin organisations set {domain}` with `--status prepared` or `--status active` creates it"
         if not self._is_merge and await self._is_same_database():
             return f"{domain} is no longer a domain of this server; {remedy}"
-        if saved.state is not OrganisationState.ACTIVE:
-            return f"{domain} was {saved.state.value}, and is missing here; {remedy}"
+        state = OrganisationState.PREPARED if domain in saved.prepared_domains else saved.state
+        if state is not OrganisationState.ACTIVE:
+            return f"{domain} was {state.value}, and is missing here; {remedy}"
         return None
 
     async def _has_same_owner(

@@ -10,7 +10,7 @@ from contextlib import suppress
 import attrs
 
 from sora import aio
-from sora.core.errors import AccountElsewhere, AccountExists, NoSuchAccount, OverQuota, SoraError
+from sora.core.errors import AccountElsewhere, AccountExists, Impossible, NoSuchAccount, OverQuota, SoraError
 from sora.core.password_marker import get_person_id, is_marker
 from sora.mail.account_report import AccountReport
 from sora.mail.account_settings import list_missing_members
@@ -140,8 +140,11 @@ class StateMerge:
         admitted, problems = await self._owners.select_aliases(former, [address])
         self._total.notices += [f"{live.address}: {problem}" for problem in problems]
         if admitted:
-            with suppress(AccountExists):
-                await self._site.store.accounts.add_alias(live.id, address)
+            try:
+                with suppress(AccountExists):
+                    await self._site.store.accounts.add_alias(live.id, address)
+            except Impossible as error:
+                self._total.notices.append(f"{live.address}: {error}")
 
     async def _has_common_past(self) -> bool:
         own, other = [await store.journal.read_database_name() for store in (self._site.store, self._source.store)]

@@ -78,9 +78,11 @@ class ApiCallerLookup:
         configured_key: str | None,
         clock: IReactorTime,
         may_sign_in: Callable[[], Awaitable[bool]] | None = None,
+        find_in_other_cells: Callable[[bytes], Awaitable[ApiKey | None]] | None = None,
     ) -> None:
         """`configured_key` is a key with all permissions. The other `keys` count only if `may_sign_in` says so."""
         self._may_sign_in = may_sign_in
+        self._find_in_other_cells = find_in_other_cells
         self._keys = keys
         self._configured_digest = None if not configured_key else hash_key(configured_key)
         self._is_example = is_example_key(configured_key or "")
@@ -98,6 +100,8 @@ class ApiCallerLookup:
                 raise _make_unauthorized(f"this key {EXAMPLE_KEY_WARNING}")
             return ApiKey(name=CONFIGURED_KEY_NAME, access=ApiKeyAccess.WRITE), secret
         key = await self._keys.find(hash)
+        if key is None and self._find_in_other_cells is not None:
+            key = await self._find_in_other_cells(hash)
         if key is None:
             await aio.sleep(self._clock, WRONG_KEY_DELAY)
             raise _make_unauthorized("the key is unknown or has expired")

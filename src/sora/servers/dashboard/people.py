@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from functools import cached_property
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 import attrs
 
@@ -26,12 +26,26 @@ class AdminPageVisitor:
     client: str
 
 
-def _identify(request: HttpRequestData) -> AdminPageVisitor:
+def identify_visitor(request: HttpRequestData) -> AdminPageVisitor:
+    """Return the browser that has sent a request."""
     return AdminPageVisitor(request.peer, request.secure, request.headers.get("user-agent", ""))
 
 
+class AdminPageSessions(Protocol):
+    """The sessions that an admin page accepts."""
+
+    async def answer_sign_in(self, request: HttpRequestData) -> HttpAnswer:
+        """Answer a step of signing in, or a sign-out."""
+
+    async def find_administrator(self, request: HttpRequestData) -> AdministratorRow:
+        """Return the present rights of the person whose cookie a request has."""
+
+    async def renew_cookie(self, request: HttpRequestData) -> tuple[bytes, bytes] | None:
+        """Return the header field with a new cookie if the present one ends soon."""
+
+
 class AdminPagePeople:
-    """The sessions of administrators. Rights are read for each call, so a change applies at once."""
+    """The sessions of one database's administrators. Rights are read for each call, so a change applies at once."""
 
     def __init__(
         self, administrators: AdministratorStore, make_sign_in: "Callable[[AdminPagePeople], BrowserSignIn]"
@@ -51,13 +65,13 @@ class AdminPagePeople:
 
     async def answer_sign_in(self, request: HttpRequestData) -> HttpAnswer:
         """Answer a step of signing in, or a sign-out. Raises `SoraError` and `RequestProblem`."""
-        return await self._sign_in.answer(request, _identify(request))
+        return await self._sign_in.answer(request, identify_visitor(request))
 
     async def find_administrator(self, request: HttpRequestData) -> AdministratorRow:
         """Return the present rights of the person whose cookie a request has. Raises `AuthenticationFailed`."""
         if "cookie" not in request.headers:
             raise AuthenticationFailed("sign in first")
-        holder = await self._sign_in.find_holder(request, _identify(request))
+        holder = await self._sign_in.find_holder(request, identify_visitor(request))
         person = await self._administrators.find(holder.account)
         if person is None:
             raise AuthenticationFailed(_NO_RIGHTS_TEXT)
@@ -65,4 +79,4 @@ class AdminPagePeople:
 
     async def renew_cookie(self, request: HttpRequestData) -> tuple[bytes, bytes] | None:
         """Return the header field with a new cookie if the present one ends soon."""
-        return await self._sign_in.renew_cookie(request, _identify(request))
+        return await self._sign_in.renew_cookie(request, identify_visitor(request))

@@ -14,7 +14,7 @@ from twisted.internet.defer import CancelledError
 from twisted.logger import Logger
 
 from sora.servers.admin_api.calls import DOMAIN_HEADER
-from sora.servers.dashboard.people import AdminPagePeople
+from sora.servers.dashboard.people import AdminPageSessions
 from sora.servers.http.appearance import PICTURE_POLICY, PageAppearance
 from sora.servers.http.exchange import HttpAnswer, HttpRequestData
 from sora.servers.http.operation_runner import make_error_answer
@@ -90,7 +90,7 @@ class DashboardResponder:
 
     log = Logger()
 
-    def __init__(self, api: RequestHandler, people: AdminPagePeople, appearance: PageAppearance) -> None:
+    def __init__(self, api: RequestHandler, people: AdminPageSessions, appearance: PageAppearance) -> None:
         self._api = api
         self._people = people
         self._answers = {

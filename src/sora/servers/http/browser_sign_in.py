@@ -151,6 +151,7 @@ class BrowserSignIn:
             protocol=PAGE_PROTOCOL,
             peer=peer,
             rules=gate.rules,
+            for_all_cells=gate.for_all_cells,
         )
         user = await run_while_present(call.request.client, signing_in)
         gate.release_connection(gate.count_connection(user, peer), peer)
@@ -270,6 +271,7 @@ class BrowserSignIn:
             peer=visitor.peer,
             rules=self.gate.rules,
             verifier=ProviderAnswerVerifier(provider, secret, provider.claims),
+            for_all_cells=self.gate.for_all_cells,
         )
         await self.admit(user.account, user.address, user.has_only_inbox)
         answer = await self._open_session(call, make_request_holder(user, proof=SessionProof.PROVIDER), stays=False)

@@ -82,11 +82,10 @@ class AccountPart(Enum):
     )
 
 
-CELL_DATA: Final = (
-    *("the delivery trace", "the audit log", "masters", "API keys", "certificates"),
-    "organisations with their terms and domains",
-)
-"""What belongs to a database and to no account. It stays behind in a move, and only a whole restore has it."""
+STAYING_DATA: Final = ("the delivery trace", "the audit log", "masters", "API keys", "certificates")
+"""The data that stays behind in a move."""
+CELL_DATA: Final = (*STAYING_DATA, "organisations with their terms and domains")
+"""The data that belongs to a database and to no account. Only a whole restore has it."""
 SECRETS: Final = ("passwords", "second factors", "masters", "API keys", "certificates")
 """What the journal restores only with the key of its secrets."""
 

@@ -146,6 +146,21 @@ class RecipientRow:
     """Whether other organisations deliver mail for this address here, instead of following its MX record."""
     has_organisation_limit: bool = False
     """Whether its organisation has a sending limit. It may be outdated for an account without a forward."""
+    is_customer: bool = False
+    """Whether its organisation is a customer, and not the operator's own."""
+
+    def has_same_owner(self, other: "RecipientRow") -> bool:
+        """Tell whether two accounts belong to one customer, or both to the operator."""
+        return self.organisation == other.organisation or not (self.is_customer or other.is_customer)
+
+    def is_foreign_target(self, target: "ForwardTarget", holder: "RecipientRow") -> bool:
+        """Tell whether a target of this account's forward counts as an outside address."""
+        return not self.has_same_owner(holder) if target.is_account else self.organisation != holder.organisation
+
+    @property
+    def forwards_mail(self) -> bool:
+        """Whether its forwards and redirects are queued. They wait there while its organisation may not send."""
+        return derive_state(self.status.value, self.kind).rules.sends_mail and self.organisation_state.rules.takes_mail
 
     @property
     def state(self) -> AccountState:

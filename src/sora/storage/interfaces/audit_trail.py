@@ -86,6 +86,8 @@ class AuditQuery:
     domain: str | None = None
     own_domains: list[str] | None = None
     """Selects what the people, administrators and keys of these domains have done to their present accounts."""
+    own_keys: dict[str, datetime] = attrs.Factory(dict)
+    """The names of these keys, each with the time of its creation."""
     hidden_accounts: list[AccountId] | None = None
     who: str | None = None
     action: str | None = None

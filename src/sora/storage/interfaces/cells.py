@@ -62,6 +62,23 @@ class DomainPlacement:
     """The cell that gets the domain's new accounts."""
     cells: tuple[str, ...]
     """All cells that have addresses of the domain, sorted."""
+    is_served: bool = True
+    """False while the domain is prepared, or its organisation has ended."""
+    is_customer: bool = False
+    has_other_names: bool = False
+    """Whether it is an alias domain, or has one."""
+
+
+@value
+class CellDomain:
+    """A domain as a cell reports it to the directory."""
+
+    domain: str
+    main_domain: str | None = None
+    is_served: bool = True
+    is_customer: bool = False
+    is_tied: bool = False
+    """Whether its organisation has terms or other domains in this cell, so that it needs a route without addresses."""
 
 
 @value
@@ -256,6 +273,9 @@ class CellDirectory(Protocol):
 
     async def find_placement(self, domain: str) -> DomainPlacement | None:
         """Return where a domain is; None if it was never placed."""
+
+    async def record_domains(self, cell: str, domains: Sequence[CellDomain]) -> None:
+        """Record what a cell knows of the domains whose home it is. It becomes the home of tied ones that have none."""
 
     async def find_reservation(self, address: str) -> str | None:
         """Return the cell for which an address is reserved."""

@@ -29,6 +29,26 @@ class OrganisationRow:
     """The contact that locked users are shown."""
     is_abandoned: bool
     """Whether it has had accounts, or may have had some before the upgrade, and all are purged."""
+    is_customer: bool = attrs.field(default=False, kw_only=True)
+    """Whether the provider has given it terms, or a key or an administrator. Otherwise it is the operator's own."""
+    prepared_domains: tuple[str, ...] = attrs.field(default=(), kw_only=True)
+    """Further domains that were prepared when they joined, and are not served yet."""
+
+    @property
+    def all_domains(self) -> tuple[str, ...]:
+        """The linked domains and the alias domains."""
+        return (*self.domains, *self.alias_domains)
+
+
+def have_same_owner(one: OrganisationRow | None, other: OrganisationRow | None) -> bool:
+    """Tell whether two organisations are one customer, or both the operator's. None stands for a new domain."""
+    return len({row.permanent_id if row is not None and row.is_customer else None for row in (one, other)}) == 1
+
+
+def describe_foreign_address(address: str, domain: str) -> str:
+    """Return why an account of a domain cannot get an address."""
+    link = f"sora-admin domains link {domain} {address.rpartition('@')[2]}"
+    return f"{address} is outside the organisation of {domain}. If both domains have one owner, run `{link}`"
 
 
 @attrs.frozen
@@ -58,6 +78,21 @@ class DomainLinkStore(Protocol):
 
     def set_terms(self, domain: str, terms: Mapping[str, Any]) -> "Deferred[None]":
         """Change fields of a domain's `OrganisationRow`, from `state` to `contact`. A lock ends all sign-ins."""
+
+    def create_organisation(self, domain: str, terms: Mapping[str, Any]) -> "Deferred[bool]":
+        """Do as `set_terms`, but change nothing and return False if the domain is taken."""
+
+    def make_customer(self, domain: str) -> "Deferred[None]":
+        """Record that a domain's organisation is a customer. Terms, keys and administrators do that by themselves."""
+
+    def list_crossing_forwards(self, domain: str, limit: int) -> "Deferred[list[str]]":
+        """Return the addresses of forwards that follow an account into or out of a domain's organisation."""
+
+    def check_rename(self, former: str, present: str) -> "Deferred[None]":
+        """Refuse a rename in another cell that would give keys, administrators or masters of this one more accounts."""
+
+    def pass_on_settings(self, former: str, present: str) -> "Deferred[None]":
+        """Give the keys, administrators and masters of a domain that another cell has renamed to its new name."""
 
     def keep_owner(self, organisation: str) -> "Deferred[None]":
         """Let an abandoned organisation await its first account again."""

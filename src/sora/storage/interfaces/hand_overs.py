@@ -8,6 +8,7 @@ from typing import Protocol
 
 import attrs
 
+from sora.storage.interfaces.cells import DomainPlacement
 from sora.storage.interfaces.forwards import ForwardTarget, MemberCopy
 
 
@@ -39,6 +40,9 @@ class MemberCells(Protocol):
 
     async def find_route(self, address: str) -> str | None:
         """Return the cell to which an address is routed; None if its domain is not served."""
+
+    async def find_placement(self, domain: str) -> "DomainPlacement | None":
+        """Return where a domain is, and what its home has reported of it."""
 
     async def list_domain_cells(self, domain: str) -> Collection[str]:
         """Return the cells with accounts of a domain."""

@@ -20,6 +20,10 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
 
+PAUSED_REASON: Final = "it waits until its organisation is active"
+"""The error by which the SQL function `set_organisation_terms` finds the messages that may leave now."""
+
+
 class OutgoingReason(Enum):
     """The reason for which a message is sent."""
 

@@ -29,6 +29,10 @@ class SenderInactive(NotPermitted):
         super().__init__("the account is not active")
 
 
+class OrganisationPaused(SenderInactive):
+    """The account may send, but its organisation is prepared or locked. Its queued mail waits for the end of that."""
+
+
 class SubmissionStatus(Enum):
     """Whether a submission can be undone."""
 

@@ -1,5 +1,6 @@
 """The audit trail in PostgreSQL, written in batches into one table for each day."""
 
+import json
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from functools import cache
@@ -72,8 +73,7 @@ _CONDITIONS: Final = {
         AND (split_part(who, '@', 2) = ANY (%(own_domains)s::text[] || split_part(address, '@', 2))
              OR status < 400 AND who IN (SELECT a.address FROM administrators JOIN addresses AS a USING (account_id)
                                           WHERE domains && %(own_domains)s::text[])
-             OR status IS NOT NULL AND who IN (SELECT name FROM api_keys
-                                                WHERE domain = ANY (%(own_domains)s::text[]) AND created_at <= at))""",
+             OR status IS NOT NULL AND (%(own_keys)s::text::jsonb ->> who)::timestamptz <= at)""",
     "hidden_accounts": "account_id <> ALL (%(hidden_accounts)s::bigint[])",
     "who": "who = %(who)s",
     "action": """(strpos(action, %(action)s) > 0
@@ -180,6 +180,8 @@ class PostgresAuditTrail:
             if value is not None
         }
         statement = _make_listing_statement(tuple(parameters))
+        if wanted.own_domains is not None:
+            parameters["own_keys"] = json.dumps({name: since.isoformat() for name, since in wanted.own_keys.items()})
         if wanted.action is not None:
             parameters["same_actions"] = [action for action, _ in wanted.same_actions]
             parameters["same_words"] = [word for _, word in wanted.same_actions]

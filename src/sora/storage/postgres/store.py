@@ -122,8 +122,10 @@ class PostgresStore(MailStore):
             self.single_sign_on = PostgresSingleSignOn(*parts)
             self.credentials = PostgresCredentials(*parts)
             self.administrators = PostgresAdministrators(*parts)
+            self.domains = PostgresDomainLinks(*parts)
         else:
             # An installation with one database does not import this module.
+            from sora.storage.postgres.cells.domain_routes import CellDomains
             from sora.storage.postgres.cells.membership import (
                 CellAccounts,
                 CellAdministrators,
@@ -139,6 +141,7 @@ class PostgresStore(MailStore):
             self.single_sign_on = CellSingleSignOn(*parts, cell)
             self.credentials = CellCredentials(*parts, cell)
             self.administrators = CellAdministrators(*parts, cell)
+            self.domains = CellDomains(*parts, cell)
         self.masters = PostgresMasters(*parts)
         self.sessions = PostgresSessions(*parts)
         self.api_keys = PostgresApiKeys(*parts)
@@ -165,7 +168,6 @@ class PostgresStore(MailStore):
         self.sending_rights = PostgresSendingRights(*parts)
         self.outbox = PostgresOutbox(self.database, self.messages)
         self.submissions = PostgresSubmissions(self.database, self.messages)
-        self.domains = PostgresDomainLinks(*parts)
         self.grants = PostgresGrants(*parts, self.accounts)
         self.mailbox_events = PostgresMailboxEvents(*parts)
         self.recoveries = PostgresRecovery(*parts)

@@ -70,3 +70,15 @@ class OrganisationCommandTests(CliTestCase):
         self.assertIn("purge-domain", self.admin("accounts", "import-passwd", str(file), *config).output)
         self.run_ok("accounts", "purge-domain", "--domain", "shop.example", "--yes", *config)
         self.assertIn("1 accounts created", self.run_ok("accounts", "import-passwd", str(file), *config))
+
+    def test_table_of_a_prepared_customer_is_imported_only_into_its_own_domains(self) -> None:
+        self.run_words("create shop.example")
+        self.create("zoe@other.example")
+        file = self.config.with_name("accounts")
+        file.write_text(
+            "email,aliases\na@shop.example,\nb@shop.example,b@new.example\nc@new.example,\nd@other.example,"
+        )
+        for options in (["--dry-run"], []):
+            result = self.admin("accounts", "import", str(file), "--json", *options, "-c", str(self.config))
+            self.assertEqual([line["line"] for line in json.loads(result.stdout)["not_taken"]], [3, 4, 5])
+        self.assertNotIn("new.example", self.run_words("list"))

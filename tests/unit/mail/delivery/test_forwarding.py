@@ -357,7 +357,7 @@ class ForwardingTests(ForwardingCase):
         self.assertEqual(self.run_now(AddressDirectory(self.deliverer.resolve, self.accounts).find_senders(INFO)), INFO)
 
 
-class OtherOrganisationTests(ForwardingCase):
+class SecondDomainCase(ForwardingCase):
     zoe = "zoe@other.example"
 
     def setUp(self) -> None:
@@ -368,6 +368,34 @@ class OtherOrganisationTests(ForwardingCase):
     def deliver_to_list(self) -> tuple[list[int], list[str]]:
         self.send(MAIL, to=INFO)
         return self.count(BOB, self.zoe), [one.recipient for one in self.list_queued()]
+
+
+class OperatorsDomainTests(SecondDomainCase):
+    def test_namesake_of_a_deleted_member_gets_nothing_even_if_the_domain_becomes_a_customer(self) -> None:
+        self.replace_account(self.zoe)
+        self.successResultOf(self.store.domains.make_customer("other.example"))
+        self.assertEqual(self.deliver_to_list(), ([1, 0], []))
+
+    def test_leaver_gets_no_copy(self) -> None:
+        self.successResultOf(self.store.accounts.set_kind(self.ids[self.zoe], AccountKind.LEAVER))
+        self.assertEqual(self.deliver_to_list(), ([1, 0], []))
+
+    def test_copy_follows_a_member_who_gives_up_the_address(self) -> None:
+        self.rename_account(self.zoe, "new@other.example")
+        self.send(MAIL, to=INFO)
+        self.assertEqual(self.count("new@other.example"), [1])
+
+    def test_member_sends_as_the_list_until_a_domain_becomes_a_customer(self) -> None:
+        self.forward(INFO, self.zoe, members_may_send=True)
+        self.assertTrue(self.successResultOf(find_own_addresses(self.store.accounts, self.ids[self.zoe], [INFO])))
+        self.successResultOf(self.store.domains.make_customer("example.org"))
+        self.assertFalse(self.successResultOf(find_own_addresses(self.store.accounts, self.ids[self.zoe], [INFO])))
+
+
+class OtherOrganisationTests(SecondDomainCase):
+    def setUp(self) -> None:
+        super().setUp()
+        self.successResultOf(self.store.domains.make_customer("other.example"))
 
     def test_copy_goes_to_the_present_holder_of_the_address(self) -> None:
         self.replace_account(self.zoe)
@@ -408,18 +436,16 @@ class OtherOrganisationTests(ForwardingCase):
         self.successResultOf(self.store.domains.set_terms("other.example", {"state": OrganisationState.PREPARED}))
         self.assertEqual(self.deliver_to_list(), ([1, 0], [self.zoe]))
 
-    def test_no_copy_leaves_a_locked_organisation(self) -> None:
+    def test_forward_of_a_locked_organisation_queues_its_copies_and_keeps_one(self) -> None:
         self.successResultOf(self.store.domains.set_terms("example.org", {"state": OrganisationState.LOCKED}))
-        self.assertEqual(self.deliver_to_list(), ([1, 0], []))
+        self.assertEqual(self.deliver_to_list(), ([1, 0], [self.zoe]))
         self.assertEqual(self.count(INFO), [1])
 
-    def test_list_with_only_outside_members_defers_mail_until_its_organisation_is_active(self) -> None:
-        self.forward(INFO, EVE, is_list=True)
-        for state in (OrganisationState.PREPARED, OrganisationState.LOCKED):
-            self.successResultOf(self.store.domains.set_terms("example.org", {"state": state}))
-            self.assertIsInstance(self.send(MAIL, to=INFO), Temporary)
-        self.successResultOf(self.store.domains.set_terms("example.org", {"state": OrganisationState.ACTIVE}))
-        self.assertEqual(self.deliver_to_list(), ([0, 0], [EVE]))
+    def test_list_of_a_locked_organisation_queues_the_copies_for_outside_members(self) -> None:
+        self.forward(INFO, BOB, EVE, is_list=True)
+        self.successResultOf(self.store.domains.set_terms("example.org", {"state": OrganisationState.LOCKED}))
+        self.assertEqual(self.deliver_to_list(), ([1, 0], [EVE]))
+        self.assertEqual(self.count(INFO), [0])
 
     def test_member_no_longer_sends_as_the_list_after_unlinking(self) -> None:
         self.successResultOf(self.store.domains.link_domains("example.org", "other.example"))

@@ -277,8 +277,8 @@ class DomainLimitTests(ProfileCase):
         self.call_ok("POST", "/accounts", {"email": BOSS})
         self.call_ok("PUT", f"/administrators/{BOSS}", {"everything": True})
         self.change(BOSS, targets=[ANN], shares=[{"identifier": ANN, "mailbox": "Sent", "rights": "read"}])
-        self.change(aliases=["ann@example.com"])
-        self.change(FOREIGN, aliases=["zoe@example.org"])
+        self.add_earlier_alias(ANN, "ann@example.com")
+        self.add_earlier_alias(FOREIGN, "zoe@example.org")
 
     def test_key_for_a_domain_changes_every_setting_within_it(self) -> None:
         self.call_ok("PATCH", f"/profiles/{ANN}", EVERYTHING, key="tenant")

@@ -88,9 +88,9 @@ class MilterTests(MtaServerCase):
         return self.answers(*messages)[-1][1:10].decode()
 
     def make_ticket(self) -> str:
-        """Return the field that the gate puts on a vacation reply of Ann."""
+        """Return the field that the gate puts on a read receipt of Ann."""
         head = f"From: Ann <{ANN}>\r\n\r\n".encode()
-        reply = outgoing(ZOE, account=self.account, reason=OutgoingReason.VACATION, sender="", head=head)
+        reply = outgoing(ZOE, account=self.account, reason=OutgoingReason.SUBMISSION, sender="", head=head)
         self.successResultOf(self.store.outbox.add([reply]))
         [mail] = self.successResultOf(self.store.outbox.claim(1, 60.0))
         letter = self.successResultOf(Deferred.fromCoroutine(self.gate.admit_queued(mail, head, DsnOptions())))

@@ -19,7 +19,8 @@ SELECT o.id::text, ARRAY(SELECT domain FROM domains WHERE organisation_id = o.id
        ARRAY(SELECT domain FROM domains WHERE organisation_id = o.id AND main_domain IS NOT NULL ORDER BY 1),
        o.state, o.max_accounts, o.max_recipients, o.strangers, o.contact,
        (SELECT bool_or(has_had_addresses IS NOT FALSE) FROM domains WHERE organisation_id = o.id)
-           AND NOT has_addresses(o.id)
+           AND NOT has_addresses(o.id),
+       o.is_customer, ARRAY(SELECT domain FROM domains WHERE organisation_id = o.id AND is_prepared ORDER BY 1)
   FROM find_organisation(%(name)s) AS o
 """)
 _PAGE: Final = SqlStatement("""
@@ -33,6 +34,15 @@ SELECT CASE WHEN f.is_list THEN 'list' ELSE x.kind END, count(*)
   LEFT JOIN forwards AS f ON f.account_id = x.id GROUP BY 1
 """)
 _SET_TERMS: Final = SqlStatement("SELECT set_organisation_terms(%(domain)s, %(terms)s::text::jsonb, %(ends)s)::text")
+_CREATE: Final = SqlStatement("SELECT create_organisation(%(domain)s, %(terms)s::text::jsonb)")
+_CROSSING: Final = SqlStatement("SELECT address FROM list_crossing_forwards(%(domain)s) ORDER BY 1 LIMIT %(limit)s")
+_CHECK_RENAME: Final = SqlStatement("SELECT refuse_change(list_widened_rights(%(former)s, %(present)s))::text")
+_FOLLOW_RENAME: Final = """
+SET LOCAL sora.is_moving = on;
+SELECT make_customer(%(present)s) FROM find_organisation(%(former)s) WHERE is_customer;
+SELECT provide_organisation(%(present)s) FROM find_organisation(%(former)s);
+SELECT pass_on_domain_settings(%(former)s, %(present)s)
+"""
 _KEEP_OWNER: Final = SqlStatement("""
 UPDATE domains SET has_had_addresses = false
  WHERE organisation_id = %(id)s::text::uuid AND NOT has_addresses(organisation_id)
@@ -62,6 +72,10 @@ SELECT a.address, s.name
 """)
 
 
+def _format_terms(terms: Mapping[str, Any]) -> str:
+    return json.dumps(dict(terms), default=lambda state: state.value)
+
+
 class PostgresDomainLinks(SqlStore):
     """`storage.interfaces.domains.DomainLinkStore` on PostgreSQL."""
 
@@ -86,9 +100,30 @@ class PostgresDomainLinks(SqlStore):
 
     @returns_deferred
     async def set_terms(self, domain: str, terms: Mapping[str, Any]) -> None:
-        text = json.dumps(dict(terms), default=lambda state: state.value)
+        text = _format_terms(terms)
         ends_sign_ins = "state" in terms and not terms["state"].rules.signs_in
         await self._database.change(_SET_TERMS, {"domain": domain, "terms": text, "ends": ends_sign_ins})
+
+    @returns_deferred
+    async def create_organisation(self, domain: str, terms: Mapping[str, Any]) -> bool:
+        [(is_created,)] = await self._database.change(_CREATE, {"domain": domain, "terms": _format_terms(terms)})
+        return bool(is_created)
+
+    @returns_deferred
+    async def make_customer(self, domain: str) -> None:
+        await self._database.call("make_customer", {"of_domain": domain})
+
+    @returns_deferred
+    async def list_crossing_forwards(self, domain: str, limit: int) -> list[str]:
+        return [address for (address,) in await self._database.fetch(_CROSSING, {"domain": domain, "limit": limit})]
+
+    @returns_deferred
+    async def check_rename(self, former: str, present: str) -> None:
+        await self._database.fetch(_CHECK_RENAME, {"former": former, "present": present})
+
+    @returns_deferred
+    async def pass_on_settings(self, former: str, present: str) -> None:
+        await self._database.change(_FOLLOW_RENAME, {"former": former, "present": present})
 
     @returns_deferred
     async def keep_owner(self, organisation: str) -> None:

@@ -41,8 +41,11 @@ from sora.storage.postgres.sql_store import SqlStore, StoragePolicy
 
 Layer = TypeVar("Layer", bound=AddressLookup)
 
+IS_SERVED_DOMAIN: Final = f"(o.state IN {format_states(lambda rules: rules.is_served)} AND NOT n.is_prepared)"
+"""For the domain `n` and its organisation `o`."""
 _IS_SERVED: Final = f"""
-coalesce((SELECT state IN {format_states(lambda rules: rules.is_served)} FROM find_organisation({{}})), true)
+coalesce((SELECT {IS_SERVED_DOMAIN} FROM domains AS n JOIN organisations AS o ON o.id = n.organisation_id
+           WHERE n.domain = split_part({{}}, '@', -1) COLLATE "C"), true)
 """
 WARM_UP_STATEMENTS: Final = ((LOGIN_LOOKUP.for_one, {"address": ""}),)
 _SALT_KEY: Final = SqlStatement("SELECT value FROM keys WHERE name = 'scram salts'")

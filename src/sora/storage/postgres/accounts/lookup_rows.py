@@ -217,6 +217,8 @@ class RecipientColumns(NamedTuple):
     organisation_state: str | None
     address_state: str | None
     has_organisation_limit: bool
+    is_customer: bool | None
+    is_prepared: bool | None
     is_moved: bool | None
 
 
@@ -230,7 +232,8 @@ SELECT {asked} AS asked, x.id AS account, p.address, x.status, b.id AS inbox, s.
        x.refuses_mail AND x.status = 'suspended' AS refuses_mail, o.id::text AS organisation,
        o.state AS organisation_state,
        CASE WHEN a.is_primary THEN o.state ELSE (SELECT state FROM find_organisation(a.address)) END AS address_state,
-       o.max_recipients IS NOT NULL AS has_organisation_limit, {is_moved} AS is_moved
+       o.max_recipients IS NOT NULL AS has_organisation_limit, o.is_customer,
+       (SELECT is_prepared FROM domains WHERE domain = split_part({asked}, '@', 2) COLLATE "C"), {is_moved} AS is_moved
   FROM addresses AS a
   JOIN accounts AS x ON x.id = a.account_id
   JOIN addresses AS p ON p.account_id = a.account_id AND p.is_primary
@@ -241,7 +244,7 @@ SELECT {asked} AS asked, x.id AS account, p.address, x.status, b.id AS inbox, s.
  WHERE a.address {named} AND x.status <> 'deleted'
  UNION ALL
 SELECT {asked}, 0, address, 'active', 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, '', true, 'person',
-       false, false, NULL, NULL, NULL, false, NULL::boolean
+       false, false, NULL, NULL, NULL, false, false, false, NULL::boolean
   FROM awaited_addresses AS w
  WHERE w.address {named}
    AND NOT EXISTS (SELECT FROM addresses JOIN mailboxes USING (account_id) WHERE address = w.address AND name = 'INBOX')
@@ -274,6 +277,7 @@ def make_recipient(row: RecipientColumns) -> RecipientRow:
         refuses_mail=row.refuses_mail or not (rules.takes_mail and address_rules.takes_mail),
         organisation=row.organisation,
         organisation_state=state,
-        is_served=address_rules.is_served,
+        is_served=address_rules.is_served and not row.is_prepared,
+        is_customer=bool(row.is_customer),
         has_organisation_limit=row.has_organisation_limit,
     )

@@ -14,6 +14,7 @@ from sora.storage.interfaces.cells import (
     name_restored_copies,
 )
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
+from sora.storage.postgres.cells.domain_routes import report_domains
 from sora.storage.postgres.cells.own_cell import PASSWORD_ACCESS, OwnCell
 from sora.storage.postgres.connection.database_client import DatabaseClient
 from sora.storage.postgres.maintenance.journal import READ_RESTORED_MOMENT
@@ -67,6 +68,7 @@ async def compare_cell(
         for domain in sorted(by_domain, key=bool):
             ((moment,),) = await database.fetch(READ_RESTORED_MOMENT)
             await SourceMarks(database, name_restored_copies(cell, moment), domain).give_up_copies(by_domain[domain])
+    await report_domains(name, database, directory)
     await discard_owners_of_returned_domains(database, directory, name)
     if is_complete and not addresses:
         await own_cell.mark_compared()

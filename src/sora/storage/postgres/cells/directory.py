@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final, NamedTuple, TypeVar
 
+import attrs
 import psycopg2
 
 from sora.core.errors import AccountExists, DatabaseUnavailable, Impossible, NoSuchCell
@@ -19,6 +20,7 @@ from sora.storage.interfaces.cells import (
     RESERVATION_TIME,
     CellAccount,
     CellConflicts,
+    CellDomain,
     CellRow,
     DomainPlacement,
     DomainShare,
@@ -65,8 +67,24 @@ SELECT s.identity::text, coalesce(r.version, (SELECT max(version) FROM routes), 
 _PLACEMENT: Final = """
 SELECT d.cell, ARRAY(SELECT c.name FROM cells AS c
                       WHERE EXISTS (SELECT FROM addresses AS a WHERE a.domain = d.domain AND a.cell = c.name)
-                      ORDER BY 1)
+                      ORDER BY 1),
+       d.is_served, d.is_customer,
+       d.main_domain IS NOT NULL OR EXISTS (SELECT FROM domains WHERE main_domain = d.domain)
   FROM domains AS d WHERE d.domain = %(domain)s
+"""
+_RECORD_DOMAINS: Final = """
+INSERT INTO domains AS d (domain, cell, main_domain, is_served, is_customer)
+SELECT domain, %(cell)s, main_domain, is_served, is_customer FROM jsonb_to_recordset(%(reports)s::jsonb)
+    AS g (domain text, main_domain text, is_served boolean, is_customer boolean, is_tied boolean)
+ WHERE is_tied OR EXISTS (SELECT FROM domains WHERE domain = g.domain)
+    ON CONFLICT (domain) DO UPDATE
+   SET main_domain = excluded.main_domain, is_served = excluded.is_served, is_customer = excluded.is_customer
+ WHERE d.cell = excluded.cell AND (d.main_domain, d.is_served, d.is_customer)
+       IS DISTINCT FROM (excluded.main_domain, excluded.is_served, excluded.is_customer)
+"""
+_PLACE_ALIASES: Final = """
+UPDATE domains SET cell = %(cell)s WHERE main_domain = ANY (%(domains)s::text[]);
+SELECT update_routes(ARRAY(SELECT domain FROM domains WHERE main_domain = ANY (%(domains)s::text[])))
 """
 _RESERVATION: Final = "SELECT cell FROM addresses WHERE address = %(address)s"
 _LOCK: Final = "SELECT lock_routes()"
@@ -114,7 +132,8 @@ SELECT FROM accounts AS x JOIN routes AS r ON r.name = '{ACCOUNT_ROUTE_PREFIX}' 
 _LOCATION: Final = "x.permanent_id::text, x.address, x.cell, x.is_deleted, x.is_missing AND NOT x.is_deleted"
 _LOCATE_ADDRESS: Final = f"""
 SELECT a.cell, {_LOCATION} FROM addresses AS a LEFT JOIN accounts AS x USING (permanent_id)
- WHERE a.address = %(address)s
+ WHERE a.address = coalesce((SELECT split_part(%(address)s, '@', 1) || '@' || main_domain FROM domains
+                              WHERE domain = split_part(%(address)s, '@', 2)), %(address)s)
 """
 _LOCATE_ACCOUNTS: Final = f"SELECT {_LOCATION} FROM accounts AS x WHERE permanent_id = ANY (%(ids)s::uuid[])"
 _ADDRESSES: Final = """
@@ -282,7 +301,12 @@ class PostgresCellDirectory:
 
     async def find_placement(self, domain: str) -> DomainPlacement | None:
         rows = await self._fetch(_PLACEMENT, {"domain": clean_text(domain)})
-        return next((DomainPlacement(domain, home, tuple(cells)) for home, cells in rows), None)
+        return next((DomainPlacement(domain, home, tuple(cells), *facts) for home, cells, *facts in rows), None)
+
+    async def record_domains(self, cell: str, domains: Sequence[CellDomain]) -> None:
+        values = {"cell": cell, "reports": json.dumps([attrs.asdict(domain) for domain in domains])}
+        names = [one.domain for one in domains]
+        await self._change_routes(lambda transaction, _: transaction.fetch(_RECORD_DOMAINS, values), cell, (), names)
 
     async def find_reservation(self, address: str) -> str | None:
         return next((cell for (cell,) in await self._fetch(_RESERVATION, {"address": clean_text(address)})), None)
@@ -358,7 +382,7 @@ class PostgresCellDirectory:
             # The accounts may have been renamed or moved again since another process has placed them.
             if move is not None and any(row[0] for row in await transaction.fetch(_IS_SWITCHED, {"id": move})):
                 return
-            await transaction.fetch(f"{_SET_HOMES}; {_ASSIGN}", values)
+            await transaction.fetch(f"{_SET_HOMES}; {_ASSIGN}; {_PLACE_ALIASES}", values)
             await account_register.place_accounts(transaction, cell, accounts)
 
         await self.find_cell(cell)

@@ -8,6 +8,7 @@ from typing import Final
 import attrs
 import psycopg2.errors
 
+from sora.storage.interfaces.cells import DomainPlacement
 from sora.storage.interfaces.forwards import ForwardTarget, MemberCopy
 from sora.storage.interfaces.hand_overs import HandOver, HandOverAnswer
 from sora.storage.postgres.cells.router import CellRouter
@@ -62,6 +63,9 @@ class DirectoryHandOvers:
 
     async def find_route(self, address: str) -> str | None:
         return await self._router.find_cell(address)
+
+    async def find_placement(self, domain: str) -> DomainPlacement | None:
+        return await self._router.find_placement(domain)
 
     async def list_domain_cells(self, domain: str) -> Collection[str]:
         return await self._router.list_domain_cells(domain)

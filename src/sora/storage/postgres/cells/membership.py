@@ -123,6 +123,14 @@ class CellAccounts(PostgresAccounts):
                 f"new accounts of {placement.domain} belong in the cell {placement.home}, not {self._cell}"
             )
 
+    async def _check_aliases(self, aliases: Collection[str]) -> None:
+        """Raise `Impossible` for an alias in a domain that only its own cell can give addresses."""
+        for domain, alias in {alias.rpartition("@")[2]: alias for alias in aliases}.items():
+            placement = await self._directory.find_placement(domain)
+            is_closed = placement is not None and (placement.is_customer or placement.has_other_names)
+            if placement is not None and is_closed and self._cell not in (placement.home, *placement.cells):
+                raise Impossible(f"{alias} is outside the organisation of the account, and in another cell")
+
     async def _check_not_moved_away(self, address: str, permanent_id: PermanentId) -> None:
         """Raise `AccountExists` if the cell has the left rows of an account that nobody has deleted since."""
         if not await self._own_cell.has_left_rows(permanent_id):
@@ -136,6 +144,7 @@ class CellAccounts(PostgresAccounts):
         new = scope.new_addresses
         if scope.account is None:
             await self._check_placement(new[0], None)
+        await self._check_aliases(new)
         # A deleted account that gives up one of the addresses gets a new name, which needs a route.
         holders = await self._own_cell.find_accounts(new) if new else []
         result = await (self._assign(new, commit) if new else commit())
@@ -163,6 +172,7 @@ class CellAccounts(PostgresAccounts):
         if permanent_id is not None:
             await self._check_not_moved_away(address, permanent_id)
         await self._check_placement(address, permanent_id)
+        await self._check_aliases(aliases)
         if permanent_id is not None:
             await self._directory.claim_account(self._cell, permanent_id, address)
             await discard_left_copy(self._database, permanent_id)
@@ -195,6 +205,7 @@ class CellAccounts(PostgresAccounts):
 
     @returns_deferred
     async def add_alias(self, account: AccountId, address: str) -> None:
+        await self._check_aliases((address,))
         add_alias = super().add_alias
         await self._assign((address,), lambda: add_alias(account, address))
 

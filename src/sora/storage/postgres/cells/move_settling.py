@@ -1,6 +1,6 @@
 """Ends moves without their command: those whose command has died, and those that only the cells know of."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from sora.storage.interfaces.cells import CellDirectory, MovePhase, MoveRow, name_move
@@ -16,12 +16,17 @@ _LATEST_HOLDER: Final = 2**63 - 1
 """Takes over from every run of the command."""
 
 
+def _list_moved_domains(addresses: Iterable[str]) -> list[str]:
+    """Only the move of a whole domain includes the owner of its mailboxes. Its alias domains follow in `place`."""
+    return [address.rpartition("@")[2] for address in addresses if address.startswith(DOMAIN_OWNER_NAME)]
+
+
 async def switch_cells(directory: CellDirectory, record: MoveRow, leaving: SourceMarks, arriving: TargetMarks) -> None:
     """Let the target serve the accounts that have left, and the directory name it. Any process may do this."""
     accounts = await OwnCell(leaving.database).read_accounts(await leaving.read_states())
     # Proxies that follow the new route at once find the accounts ready.
     await arriving.activate(leaving)
-    domains = [] if record.domain is None else [record.domain]
+    domains = _list_moved_domains(account.address for account in accounts)
     await directory.place(record.target, accounts=accounts, domains=domains, move=record.id)
 
 
@@ -74,8 +79,7 @@ async def _end_move(
     first = source or next(iter(marks))
     accounts = set(marks[first])
     names = (await read_contents(databases[first], accounts, None)).addresses
-    # Only the move of a domain includes the owner of its mailboxes.
-    domains = [name.rpartition("@")[2] for name in names if name.startswith(DOMAIN_OWNER_NAME)]
+    domains = _list_moved_domains(names)
     leaving = SourceMarks(databases[first], move, None)
     arriving = TargetMarks(databases[target or first], move, next(iter(domains), None))
     leaving.holder = arriving.holder = _LATEST_HOLDER

@@ -198,18 +198,18 @@ class OwnCell:
     """The database of one cell. Methods raise `DatabaseUnavailable`."""
 
     def __init__(self, database: DatabaseClient) -> None:
-        self._database = database
+        self.database = database
 
     async def read_identity(self) -> CellRow | None:
         """Return the name and number of the cell; None if the database is no cell."""
-        return next((CellRow(name, number) for name, number in await self._database.fetch(_IDENTITY)), None)
+        return next((CellRow(name, number) for name, number in await self.database.fetch(_IDENTITY)), None)
 
     async def become_cell(self, cell: CellRow, first: "OwnCell | None") -> None:
         """Give the database its name and its range of ids, and the keys of the `first` cell, which is None for cell 0.
 
         Raises `Impossible` if a further cell has accounts: other cells have the same ids.
         """
-        keys = [] if first is None else await first._database.fetch(_KEYS)
+        keys = [] if first is None else await first.database.fetch(_KEYS)
 
         async def record(transaction: DatabaseTransaction) -> bool:
             if first is not None and (await transaction.fetch(_IS_USED))[0][0]:
@@ -221,7 +221,7 @@ class OwnCell:
             await transaction.fetch(_MARK_COMPARED)
             return True
 
-        if not await self._database.transact(record):
+        if not await self.database.transact(record):
             raise Impossible(f"the database of {cell.name} has accounts or mail; a further cell must start empty")
 
     async def is_compared(self) -> bool:
@@ -230,44 +230,44 @@ class OwnCell:
         A crash or a fail-over counts too, because a restore of PostgreSQL's files looks the same. So does a restart,
         until the object store has ruled out a restore.
         """
-        return bool(await self._database.fetch(_IS_COMPARED))
+        return bool(await self.database.fetch(_IS_COMPARED))
 
     async def may_have_old_addresses(self) -> bool:
         """Return True from a possible restore until that is ruled out, or the database is the writer again."""
-        return bool((await self._database.fetch(_MAY_HAVE_OLD_ADDRESSES))[0][0])
+        return bool((await self.database.fetch(_MAY_HAVE_OLD_ADDRESSES))[0][0])
 
     async def was_loaded(self) -> bool:
         """Return True from the loading of a dump until `mark_compared`."""
-        return not await self._database.fetch(_IS_NOT_LOADED)
+        return not await self.database.fetch(_IS_NOT_LOADED)
 
     async def mark_compared(self) -> None:
         """Record that the cell and the directory agree."""
         if not await self.is_compared():
-            await self._database.change(_MARK_COMPARED, mailboxes=())
+            await self.database.change(_MARK_COMPARED, mailboxes=())
 
     async def read_object_store(self) -> str | None:
         """Return the name of the object store that the cell's nodes use; None if no node has started in the cell."""
-        return next((row[0] for row in await self._database.fetch(_OBJECT_STORE)), None)
+        return next((row[0] for row in await self.database.fetch(_OBJECT_STORE)), None)
 
     async def record_object_store(self, name: str) -> None:
         """Record a node's object store. A usual start writes nothing, and so does not wait for a standby."""
         if await self.read_object_store() != name:
-            await self._database.fetch(_SET_OBJECT_STORE, {"name": name})
+            await self.database.fetch(_SET_OBJECT_STORE, {"name": name})
 
     async def raise_sequences(self) -> None:
         """Let sequences that a migration has added start in the cell's range, so that rows can move with their ids."""
-        await self._database.fetch(_RAISE_SEQUENCES)
+        await self.database.fetch(_RAISE_SEQUENCES)
 
     async def list_absent(self, addresses: Collection[str]) -> list[str]:
         """Return those of the addresses that the database lacks, or has only in the rows that a move has left."""
-        return [row[0] for row in await self._database.fetch(_ABSENT_ADDRESSES, {"addresses": list(addresses)})]
+        return [row[0] for row in await self.database.fetch(_ABSENT_ADDRESSES, {"addresses": list(addresses)})]
 
     async def find_held_addresses(self, addresses: Collection[str]) -> dict[str, PermanentId | None]:
         """Return the addresses of marked accounts, each with its account if the move is finished."""
-        return dict(await self._database.fetch(_HELD_ADDRESSES, {"addresses": list(map(clean_text, addresses))}))
+        return dict(await self.database.fetch(_HELD_ADDRESSES, {"addresses": list(map(clean_text, addresses))}))
 
     async def _fetch_accounts(self, statement: str, **values: object) -> list[CellAccount]:
-        rows = await self._database.fetch(statement, {"owner": DOMAIN_OWNER_NAME, **values})
+        rows = await self.database.fetch(statement, {"owner": DOMAIN_OWNER_NAME, **values})
         return [CellAccount(*row) for row in rows]
 
     async def read_accounts(self, accounts: Collection[int]) -> list[CellAccount]:
@@ -284,15 +284,15 @@ class OwnCell:
 
     async def find_served(self, ids: Collection[PermanentId]) -> set[PermanentId]:
         """Return those accounts that the cell serves, or keeps as deleted ones."""
-        return {row[0] for row in await self._database.fetch(_SERVED_IDS, {"ids": list(ids)})}
+        return {row[0] for row in await self.database.fetch(_SERVED_IDS, {"ids": list(ids)})}
 
     async def suspend_account(self, id: PermanentId, given_up_addresses: Collection[str]) -> None:
         """Suspend an account, and mark addresses as given up. If it is deleted, its grace period begins anew."""
-        await self._database.change(_SUSPEND, {"id": id, "given_up": list(given_up_addresses)}, mailboxes=())
+        await self.database.change(_SUSPEND, {"id": id, "given_up": list(given_up_addresses)}, mailboxes=())
 
     async def has_left_rows(self, account: PermanentId) -> bool:
         """Return whether the cell keeps the rows of an account that has moved away."""
-        return bool(await self._database.fetch(_HAS_LEFT, {"id": account}))
+        return bool(await self.database.fetch(_HAS_LEFT, {"id": account}))
 
     async def report_missing(self, name: str, directory: CellDirectory, *, awaits_revival: bool = False) -> bool:
         """Tell the directory which accounts and addresses the cell no longer has, and return True.
@@ -303,7 +303,7 @@ class OwnCell:
         after = _BEFORE_ALL_IDS
         while ids := await directory.list_account_ids(name, after=after, limit=PAGE_SIZE):
             began = time.monotonic()
-            if missing := [row[0] for row in await self._database.fetch(_ABSENT_ACCOUNTS, {"ids": ids})]:
+            if missing := [row[0] for row in await self.database.fetch(_ABSENT_ACCOUNTS, {"ids": ids})]:
                 await directory.record_missing(name, missing, checked=time.monotonic() - began)
             after = ids[-1]
         if await self.may_have_old_addresses():
@@ -313,7 +313,7 @@ class OwnCell:
         page = [""]
         while page := await directory.list_addresses(name, after=page[-1], limit=PAGE_SIZE):
             began = time.monotonic()
-            if absent := [row[0] for row in await self._database.fetch(_UNUSED_ADDRESSES, {"addresses": page})]:
+            if absent := [row[0] for row in await self.database.fetch(_UNUSED_ADDRESSES, {"addresses": page})]:
                 await directory.release_addresses(name, absent, checked=time.monotonic() - began)
         return True
 
@@ -333,18 +333,18 @@ class OwnCell:
         """Return what this cell has of the domains with a quota."""
         return [
             DomainShare(domain, storage, messages, QuotaLimits(storage=storage_max, messages=messages_max))
-            for domain, storage, messages, storage_max, messages_max in await self._database.fetch(_SHARES)
+            for domain, storage, messages, storage_max, messages_max in await self.database.fetch(_SHARES)
         ]
 
     async def apply_shares(self, shares: Sequence[DomainShare]) -> None:
         """Take over the limits of domains, and count what other cells have stored of them."""
         if shares:
-            await self._database.change(_APPLY_SHARES, {"shares": format_shares(shares)}, mailboxes=())
+            await self.database.change(_APPLY_SHARES, {"shares": format_shares(shares)}, mailboxes=())
 
     async def measure_size(self) -> CellSize:
         """Return what the cell has stored."""
-        return CellSize(*(await self._database.fetch(_SIZE))[0])
+        return CellSize(*(await self.database.fetch(_SIZE))[0])
 
     async def read_activity(self) -> CellActivity:
         """Return the counters of the database."""
-        return CellActivity(*(await self._database.fetch(_ACTIVITY))[0])
+        return CellActivity(*(await self.database.fetch(_ACTIVITY))[0])

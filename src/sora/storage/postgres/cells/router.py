@@ -18,7 +18,7 @@ from sora.core.address import ADDRESS_MAX, DOMAIN_MAX
 from sora.core.bounded_cache import BoundedCache
 from sora.core.errors import DatabaseUnavailable, SoraError
 from sora.core.ids import PermanentId
-from sora.storage.interfaces.cells import DEFAULT_ROUTE, CellDirectory, name_account_route
+from sora.storage.interfaces.cells import DEFAULT_ROUTE, CellDirectory, DomainPlacement, name_account_route
 from sora.storage.postgres.connection.batch import RequestBatcher
 
 T = TypeVar("T")
@@ -134,9 +134,13 @@ class CellRouter:
             return False
         return True
 
+    async def find_placement(self, domain: str) -> DomainPlacement | None:
+        """Return where a domain is. Raises `DatabaseUnavailable`."""
+        return await self.ask(lambda: self.directory.find_placement(domain))
+
     async def list_domain_cells(self, domain: str) -> tuple[str, ...]:
         """Return the cells with addresses of a domain. Raises `DatabaseUnavailable`."""
-        placement = await self.ask(lambda: self.directory.find_placement(domain))
+        placement = await self.find_placement(domain)
         return () if placement is None else placement.cells
 
     async def is_moving_from(self, cell: str) -> bool:

@@ -16,6 +16,7 @@ from sora.storage.interfaces.forwards import ForwardTarget
 from sora.storage.interfaces.model import InsertedMessage, NewBody, NewMessage
 from sora.storage.interfaces.outbox import (
     HOLD_REASON,
+    PAUSED_REASON,
     REPORT_SENDER_PATTERN,
     Destination,
     DsnOptions,
@@ -250,7 +251,8 @@ SELECT count(*) FILTER (WHERE o.failed_at IS NULL AND coalesce(o.leased_until <=
        count(*) FILTER (WHERE o.failed_at IS NULL AND o.leased_until > now()),
        count(*) FILTER (WHERE o.failed_at IS NOT NULL),
        coalesce(sum(length(o.head) + coalesce(b.size - o.skip, 0)) FILTER (WHERE o.failed_at IS NULL), 0)::bigint,
-       greatest(extract(epoch FROM now() - min(o.created_at) FILTER (WHERE o.failed_at IS NULL)), 0)::float8,
+       greatest(extract(epoch FROM now() - min(o.created_at) FILTER (
+           WHERE o.failed_at IS NULL AND o.error IS DISTINCT FROM '{PAUSED_REASON}')), 0)::float8,
        count(*) FILTER (WHERE {_IS_UNRETURNED})
   FROM outbox AS o LEFT JOIN bodies AS b ON b.id = o.body_id
 """)

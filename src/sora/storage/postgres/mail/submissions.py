@@ -20,6 +20,7 @@ from sora.storage.interfaces.outbox import NewOutgoing
 from sora.storage.interfaces.submissions import (
     EmailFiling,
     NewSubmission,
+    OrganisationPaused,
     QueuedSubmission,
     RecipientOutcome,
     SenderInactive,
@@ -69,6 +70,11 @@ _COUNT: Final = SqlStatement(f"""
 SELECT count_recipients(id, %(messages)s::bigint[], %(hourly_max)s) FROM accounts
  WHERE id = %(account)s AND status || ' ' || kind = ANY (%(states)s::text[])
    AND NOT EXISTS (SELECT {_STOPPED_ORGANISATION})
+""")
+_IS_PAUSED: Final = SqlStatement(f"""
+SELECT 1 FROM accounts AS x, find_organisation(domain_of(x.id))
+ WHERE x.id = %(account)s AND status || ' ' || kind = ANY (%(states)s::text[])
+   AND state IN {format_states(lambda rules: rules.takes_mail)}
 """)
 _SENDING_STATES: Final = list_stored_states(lambda rules: rules.sends_mail)
 _REPLYING_STATES: Final = list_stored_states(lambda rules: rules.sends_absence_reply)
@@ -161,7 +167,8 @@ class PostgresSubmissions:
         states = _REPLYING_STATES if is_absence_reply else _SENDING_STATES
         with warn_of_limit(f"mail from account {account}"):
             if not await self._database.change(_COUNT, {**parameters, "states": states}, mailboxes=()):
-                raise SenderInactive
+                is_paused = await self._database.fetch(_IS_PAUSED, {"account": account, "states": states})
+                raise OrganisationPaused if is_paused else SenderInactive
 
     @returns_deferred
     async def list_submissions(self, account: AccountId, ids: Sequence[int] | None = None) -> list[StoredSubmission]:

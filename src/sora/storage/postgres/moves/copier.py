@@ -19,7 +19,7 @@ from sora.storage.postgres.connection.adapter import Rows
 from sora.storage.postgres.connection.database_client import DatabaseClient, DatabaseTransaction
 from sora.storage.postgres.connection.statement import Parameters, format_integers
 from sora.storage.postgres.moves.bodies import BodyRowCopier, ObjectCarrier, condemn_unused_bodies
-from sora.storage.postgres.moves.marks import TargetMarks
+from sora.storage.postgres.moves.marks import MOVED_DOMAINS, TargetMarks
 from sora.storage.postgres.schema.moved_tables import MOVED_TABLES, MovedTable, RowOwner
 
 CHUNK_ROWS: Final = 1_024
@@ -35,6 +35,7 @@ Row = dict[str, Any]
 _EMPTY: Final[Stamp] = (0, 0)
 
 _MAILBOXES: Final = "SELECT list_owned_mailboxes(%(accounts)s::bigint[])"
+_DOMAINS: Final = f"SELECT {MOVED_DOMAINS}"
 _LAYOUT: Final = """
 SELECT ARRAY(SELECT attname::text FROM pg_attribute
               WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND attgenerated = '' ORDER BY attnum),
@@ -202,7 +203,7 @@ class RowCopier:
         owners: dict[RowOwner, list[Any]] = {
             RowOwner.ACCOUNT: sorted(accounts),
             RowOwner.MAILBOX: sorted(here),
-            RowOwner.DOMAIN: [] if domain is None else [domain],
+            RowOwner.DOMAIN: [] if domain is None else (await self._source.fetch(_DOMAINS, {"domain": domain}))[0][0],
         }
         for table in tables:
             if table.owner is RowOwner.MAILBOX and table.body_column:

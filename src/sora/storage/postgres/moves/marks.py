@@ -27,6 +27,7 @@ from sora.storage.postgres.connection.database_client import DatabaseClient, Dat
 from sora.storage.postgres.connection.statement import Parameters, format_integers
 from sora.storage.postgres.moves.bodies import condemn_unused_bodies
 from sora.storage.postgres.moves.deletion_notes import NOTE_DELETED_ARRIVALS
+from sora.storage.postgres.moves.organisation_records import ADOPT_RECORD, FORGET_RECORD
 from sora.storage.postgres.schema.moved_tables import DERIVED_TABLES, MOVED_TABLES, RowOwner
 
 T = TypeVar("T")
@@ -41,6 +42,8 @@ _BEGIN: Final = "SET LOCAL sora.is_moving = on; SET LOCAL idle_in_transaction_se
 _GIVE_WAY: Final = "SET LOCAL lock_timeout = '500ms'; SET LOCAL idle_in_transaction_session_timeout = '10s'"
 _ACCOUNTS: Final = "%(accounts)s::bigint[]"
 _BOXES: Final = f"(SELECT list_owned_mailboxes({_ACCOUNTS}))::bigint[]"
+MOVED_DOMAINS: Final = "(SELECT list_organisation_domains(%(domain)s))::text[]"
+"""A domain moves together with those that are linked with it."""
 _LOCK_ACCOUNTS: Final = f"SELECT id FROM accounts WHERE id = ANY ({_ACCOUNTS}) ORDER BY id FOR UPDATE"
 _LOCK_COPIES: Final = """
 SELECT id FROM accounts WHERE permanent_id = ANY (%(ids)s::uuid[])
@@ -58,9 +61,13 @@ SELECT FROM move_marks WHERE move = %(move)s AND holder = %(holder)s AND state <
 _MARK: Final = f"SELECT mark_accounts({_ACCOUNTS}, %(move)s, %(holder)s, %(state)s, %(seconds)s)"
 _UNMARK: Final = f"DELETE FROM move_marks WHERE account_id = ANY ({_ACCOUNTS})"
 _DISCARD: Final = f"SELECT discard_accounts({_ACCOUNTS})"
-_DOMAIN_OWNER: Final = "SELECT find_or_create_domain_owner(%(domain)s)"
-_DOMAIN_ACCOUNTS: Final = """
-SELECT account_id FROM addresses AS a WHERE is_primary AND split_part(address, '@', 2) = %(domain)s
+# A change of the organisation either ends before this lock, or sees the marks.
+_DOMAIN_OWNERS: Final = f"""
+LOCK TABLE domains IN ROW SHARE MODE;
+SELECT find_or_create_domain_owner(d) FROM unnest({MOVED_DOMAINS}) AS d
+"""
+_DOMAIN_ACCOUNTS: Final = f"""
+SELECT account_id FROM addresses AS a WHERE is_primary AND split_part(address, '@', 2) = ANY ({MOVED_DOMAINS})
    AND NOT EXISTS (SELECT FROM move_marks AS k
                     WHERE k.account_id = a.account_id AND (k.settled_at IS NOT NULL OR k.state = 'discarded'))
  ORDER BY 1
@@ -73,7 +80,7 @@ SELECT a.account_id FROM unnest(%(domains)s::text[]) AS d
   JOIN addresses AS a ON a.address = make_domain_owner_address(d)
   LEFT JOIN move_marks AS k USING (account_id)
  WHERE a.account_id <> ALL ({_ACCOUNTS})
-   AND (k.settled_at IS NOT NULL OR k.account_id IS NULL AND d = %(domain)s
+   AND (k.settled_at IS NOT NULL OR k.account_id IS NULL AND d = ANY ({MOVED_DOMAINS})
                                     AND NOT EXISTS (SELECT FROM mailboxes AS b WHERE b.account_id = a.account_id))
 """
 # A restore gives an account a new number.
@@ -90,9 +97,7 @@ _MISSES_EPOCH: Final = f"SELECT FROM mailboxes WHERE id = ANY ({_BOXES}) AND epo
 _END_CONNECTIONS: Final = f"""
 SELECT announce_account_left_cell(a) FROM unnest({_ACCOUNTS}) AS a
 """
-_SETTLE: Final = (
-    "UPDATE move_marks SET settled_at = now() WHERE move = %(move)s AND state = 'left' AND settled_at IS NULL"
-)
+_SETTLE: Final = "SELECT settle_move(%(move)s)"
 # A row lock is written to the WAL, so its commit waits until the standby has all earlier commits.
 _CONFIRM_COMMITS: Final = "SELECT FROM schema_version LIMIT 1 FOR KEY SHARE"
 _LAST_UID_VALIDITY: Final = "SELECT last_value FROM uid_validities"
@@ -113,10 +118,10 @@ SELECT announce_objects_changed(a) FROM unnest({_ACCOUNTS}) AS a;
 SELECT announce_push_subscribed(account_id) FROM push_subscriptions WHERE account_id = ANY ({_ACCOUNTS});
 SELECT announce_outgoing_mail_queued()
 """
-_OWNERS: Final = {RowOwner.ACCOUNT: _ACCOUNTS, RowOwner.MAILBOX: _BOXES, RowOwner.DOMAIN: "ARRAY[%(domain)s::text]"}
+_OWNERS: Final = {RowOwner.ACCOUNT: _ACCOUNTS, RowOwner.MAILBOX: _BOXES, RowOwner.DOMAIN: MOVED_DOMAINS}
 _HAS_OTHERS: Final = f"""
-SELECT FROM addresses WHERE is_primary AND split_part(address, '@', 2) = %(domain)s AND account_id <> ALL ({_ACCOUNTS})
-   AND account_id NOT IN (SELECT account_id FROM absent_accounts) LIMIT 1
+SELECT FROM addresses WHERE is_primary AND split_part(address, '@', 2) = ANY ({MOVED_DOMAINS})
+   AND account_id <> ALL ({_ACCOUNTS}) AND account_id NOT IN (SELECT account_id FROM absent_accounts) LIMIT 1
 """
 # Queues are not kept, because the target may have worked them off.
 _KEPT_TABLES: Final = [
@@ -147,7 +152,7 @@ class MoveMarks:
     """The marks of a move in one cell. Methods raise `Impossible` if another command has taken over the move."""
 
     def __init__(self, database: DatabaseClient, move: str, domain: str | None) -> None:
-        """`move` is the unique name of the move; `domain` is set if it moves a whole domain."""
+        """`move` is the unique name of the move; `domain` is set if its whole organisation moves."""
         self.database = database
         self.holder = 0
         """The number of this run of the command. A run with a higher number takes over."""
@@ -227,7 +232,7 @@ class SourceMarks(MoveMarks):
         ((self.holder,),) = await self.database.change(_NEW_HOLDER, mailboxes=())
 
     async def mark_leaving(self, account: int | None, *, state: str = "leaving") -> list[int]:
-        """Mark an account, or else all that the domain has now, and return them. `state` may also be `draining`.
+        """Mark an account, or else all of the organisation, and return them. `state` may also be `draining`.
 
         This ends a pause. Raises `Busy` if the accounts cannot be locked now.
         """
@@ -257,9 +262,9 @@ class SourceMarks(MoveMarks):
         await transaction.fetch(f"{_BEGIN}; {_GIVE_WAY}")
         accounts = [] if account is None else [account]
         if self._domain is not None:
-            # Creating an account or a group changes the rows of this owner, so its lock keeps the list complete.
-            ((owner,),) = await transaction.fetch(_DOMAIN_OWNER, self._make_values())
-            await transaction.fetch(_LOCK_ACCOUNTS, self._make_values([owner]))
+            # Creating an account or a group changes the rows of such an owner, so their locks keep the list complete.
+            owners = [owner for (owner,) in await transaction.fetch(_DOMAIN_OWNERS, self._make_values())]
+            await transaction.fetch(_LOCK_ACCOUNTS, self._make_values(owners))
             accounts = [row[0] for row in await transaction.fetch(_DOMAIN_ACCOUNTS, self._make_values())]
         states = await self._lock_marks(transaction, accounts)
         if "left" in states.values() or (self._has_marked and not states):
@@ -346,16 +351,21 @@ class TargetMarks(MoveMarks):
     """The marks in the cell that the accounts move to."""
 
     async def mark_arriving(
-        self, accounts: Collection[int], domains: Collection[str], ids: Collection[PermanentId]
+        self,
+        accounts: Collection[int],
+        domains: Collection[str],
+        ids: Collection[PermanentId],
+        organisation: str | None,
     ) -> None:
         """Create and mark the accounts, whose primary addresses are in `domains`. Others of this move are discarded.
 
         `ids` are their permanent ids. Rows that an account has left here under another number make way for it.
+        `organisation` is the record of the organisation, if that moves as a whole.
         """
 
         async def mark(transaction: DatabaseTransaction) -> None:
-            values = self._make_values(accounts, domains=list(domains), ids=list(ids))
-            await transaction.fetch(f"{_BEGIN}; {_NOTE_RESTORE}")
+            values = self._make_values(accounts, domains=list(domains), ids=list(ids), organisation=organisation)
+            await transaction.fetch(f"{_BEGIN}; {_NOTE_RESTORE}; {ADOPT_RECORD}", values)
             states = await self._lock_marks(transaction, accounts)
             marked = {row[0] for row in await transaction.fetch(_MARKS, values)}
             if served := {row[0] for row in await transaction.fetch(_LOCK_ACCOUNTS, values)} - marked:
@@ -381,6 +391,7 @@ class TargetMarks(MoveMarks):
             await transaction.fetch(_BEGIN)
             if accounts := await self._lock_marks(transaction, await self.read_states()):
                 await self._discard(transaction, accounts)
+                await transaction.fetch(FORGET_RECORD, self._make_values())
 
         await self.database.transact(discard_marked)
 
@@ -402,6 +413,7 @@ class TargetMarks(MoveMarks):
             await transaction.fetch(_CONFIRM_COMMITS)
             if await transaction.fetch(_HAS_RESTORED_ARRIVALS, values):
                 await self._discard(transaction, accounts)
+                await transaction.fetch(FORGET_RECORD, values)
                 return
             await self._unmark(transaction, accounts)
             deletions = [f"DELETE FROM {table} WHERE mailbox_id = ANY ({_BOXES})" for table in DERIVED_TABLES]

@@ -1,5 +1,7 @@
 """Finds what a move would take along, and the reasons to refuse it."""
 
+# ruff: noqa: S608  the pieces are constants of this folder
+
 from collections.abc import Collection
 from typing import Final
 
@@ -8,21 +10,22 @@ import attrs
 from sora.core.ids import PermanentId
 from sora.storage.postgres.connection.database_client import DatabaseClient
 from sora.storage.postgres.connection.statement import format_integers
+from sora.storage.postgres.moves.marks import MOVED_DOMAINS
 from sora.storage.postgres.schema.migrate import READ_FORMAT_DELTA
 
-_DOMAIN_ACCOUNTS: Final = """
-SELECT account_id FROM addresses WHERE is_primary AND split_part(address, '@', 2) = %(domain)s
+_DOMAIN_ACCOUNTS: Final = f"""
+SELECT account_id FROM addresses WHERE is_primary AND split_part(address, '@', 2) = ANY ({MOVED_DOMAINS})
    AND account_id NOT IN (SELECT account_id FROM absent_accounts)
 """
-_CONTENTS: Final = """
+_CONTENTS: Final = f"""
 SELECT ARRAY(SELECT address FROM addresses WHERE account_id = ANY (%(accounts)s::bigint[]) ORDER BY 1),
        ARRAY(SELECT address FROM addresses WHERE account_id = ANY (%(accounts)s::bigint[]) AND is_primary ORDER BY 1),
-       list_owned_mailboxes(%(accounts)s::bigint[]), ARRAY(SELECT id FROM groups WHERE domain = %(domain)s),
+       list_owned_mailboxes(%(accounts)s::bigint[]), ARRAY(SELECT id FROM groups WHERE domain = ANY ({MOVED_DOMAINS})),
        coalesce(sum(messages), 0)::bigint, coalesce(sum(size), 0)::bigint,
        ARRAY(SELECT permanent_id::text FROM accounts WHERE id = ANY (%(accounts)s::bigint[]))
   FROM mailboxes WHERE account_id = ANY (%(accounts)s::bigint[])
 """
-_SCHEMA: Final = f"SELECT max(version), ({READ_FORMAT_DELTA}) FROM schema_version"  # noqa: S608
+_SCHEMA: Final = f"SELECT max(version), ({READ_FORMAT_DELTA}) FROM schema_version"
 _SHARING: Final = """
 WITH moving AS (
     SELECT unnest(%(accounts)s::bigint[]) AS id
@@ -72,13 +75,22 @@ SELECT domain || ' is linked with other domains' FROM linked_domains WHERE domai
 SELECT main_domain || ' has the alias ' || domain FROM alias_domains
  WHERE main_domain IN (SELECT split_part(a, '@', 2) FROM unnest(%(addresses)s::text[]) AS a)
 """
-_WITH_TERMS: Final = "SELECT d FROM unnest(%(domains)s::text[]) AS d, find_organisation(d) AS o WHERE has_terms(o)"
+_WITH_TERMS: Final = """
+SELECT d || ' has terms' FROM unnest(%(domains)s::text[]) AS d, find_organisation(d) AS o WHERE has_terms(o)
+"""
+_ORGANISATION: Final = """
+SELECT domain, is_tied(o) FROM find_organisation(%(domain)s) AS o JOIN domains ON organisation_id = o.id
+"""
+_OTHER_ADDRESSES: Final = """
+SELECT address FROM addresses WHERE split_part(address, '@', 2) = ANY (%(tied)s::text[]) AND NOT is_primary
+   AND account_id <> ALL (%(accounts)s::bigint[]) AND account_id NOT IN (SELECT account_id FROM absent_accounts) LIMIT 3
+"""
 _CONFLICTS: Final = """
 SELECT format('has an account with the address %%s', address)
   FROM addresses AS a LEFT JOIN move_marks AS k USING (account_id)
  WHERE address = ANY (%(addresses)s::text[]) AND k.settled_at IS NULL
    AND (k.account_id IS NULL OR account_id <> ALL (%(accounts)s::bigint[]) AND k.move <> %(move)s)
-   AND (address IS DISTINCT FROM make_domain_owner_address(%(domain)s)
+   AND (address NOT IN (SELECT make_domain_owner_address(unnest(%(whole)s::text[])))
         OR EXISTS (SELECT FROM mailboxes AS b WHERE b.account_id = a.account_id))
  UNION ALL
 SELECT format('has another account with the id %%s', id) FROM accounts
@@ -92,8 +104,8 @@ SELECT format('has another mailbox with the id %%s', id) FROM unnest(%(mailboxes
  WHERE find_mailbox_owner(id) NOT IN (SELECT unnest(%(accounts)s::bigint[])) AND find_mailbox_owner(id) IS NOT NULL
  UNION ALL
 SELECT format('has a group $%%s@%%s of its own', name, domain) FROM groups
- WHERE domain = %(domain)s AND id <> ALL (%(groups)s::bigint[])
-   AND EXISTS (SELECT FROM addresses WHERE is_primary AND split_part(address, '@', 2) = %(domain)s
+ WHERE domain = ANY (%(whole)s::text[]) AND id <> ALL (%(groups)s::bigint[])
+   AND EXISTS (SELECT FROM addresses WHERE is_primary AND split_part(address, '@', 2) = domain
                                        AND account_id NOT IN (SELECT account_id FROM absent_accounts))
  LIMIT 3
 """
@@ -119,12 +131,12 @@ class MoveContents:
 
 
 async def list_domain_accounts(database: DatabaseClient, domain: str) -> list[int]:
-    """Return the accounts of a domain that a cell serves."""
+    """Return the accounts of a domain's organisation that a cell serves."""
     return [row[0] for row in await database.fetch(_DOMAIN_ACCOUNTS, {"domain": domain})]
 
 
 async def read_contents(database: DatabaseClient, accounts: Collection[int], domain: str | None) -> MoveContents:
-    """Return what accounts have, with the groups of a domain if it moves as a whole."""
+    """Return what accounts have, with the groups of a domain's organisation if it moves as a whole."""
     (row,) = await database.fetch(_CONTENTS, {"accounts": format_integers(accounts), "domain": domain})
     return MoveContents(accounts, *row)
 
@@ -132,13 +144,11 @@ async def read_contents(database: DatabaseClient, accounts: Collection[int], dom
 async def list_domain_ties(
     database: DatabaseClient, domains: Collection[str], addresses: Collection[str] = ()
 ) -> list[str]:
-    """Return the reasons why some domains, or the accounts with some addresses, must stay in a cell."""
+    """Return the reasons why some domains, or the accounts with some addresses, cannot leave their organisation."""
     rows = await database.fetch(_TIED_DOMAINS, {"domains": list(domains), "addresses": [*addresses]})
-    ties = [f"{text}, which works only within a cell: end that first with `sora-admin domains`" for (text,) in rows]
-    return ties + [
-        f"{domain} has terms, which work only within a cell: remove them first with `sora-admin organisations set`"
-        for (domain,) in await database.fetch(_WITH_TERMS, {"domains": list(domains)})
-    ]
+    rows += await database.fetch(_WITH_TERMS, {"domains": list(domains)})
+    advice = "move its whole organisation with `sora-admin accounts move --domain`"
+    return [f"{text}, so it cannot be spread over cells: {advice}" for (text,) in rows]
 
 
 async def find_obstacles(
@@ -150,6 +160,7 @@ async def find_obstacles(
         return [f"the source has schema {version}, and the target {target_version}: upgrade both cells first"]
     if target_needed < needed:
         return ["older programs may still use the target: upgrade all its nodes first"]
+    whole: dict[str, bool] = dict(await source.fetch(_ORGANISATION, {"domain": domain}))
     values = {
         "accounts": format_integers(contents.accounts),
         "addresses": contents.addresses,
@@ -157,13 +168,19 @@ async def find_obstacles(
         "mailboxes": format_integers(contents.mailboxes),
         "groups": format_integers(contents.groups),
         "domains": sorted(contents.domains),
-        "domain": domain,
+        "whole": list(whole),
+        "tied": [name for name, is_tied in whole.items() if is_tied],
         "move": move,
     }
     advice = "remove that first" if domain is not None else "move the whole domain, or remove that first"
-    if ties := await list_domain_ties(source, contents.domains, contents.addresses):
+    outside = [address for address in contents.addresses if address.rpartition("@")[2] not in whole]
+    if ties := await list_domain_ties(source, contents.domains - whole.keys(), outside):
         return ties
     return [
         *[f"{text}, which works only within a cell: {advice}" for (text,) in await source.fetch(_SHARING, values)],
+        *[
+            f"{address} is an alias of an account that stays: remove it first, or link the domains"
+            for (address,) in await source.fetch(_OTHER_ADDRESSES, values)
+        ],
         *[f"the target {text}" for (text,) in await target.fetch(_CONFLICTS, values)],
     ]

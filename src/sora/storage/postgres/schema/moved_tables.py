@@ -18,7 +18,7 @@ class RowOwner(Enum):
     MAILBOX = "mailbox_id"
     """Also a deleted mailbox, or a deleted view."""
     DOMAIN = "domain"
-    """Such rows move only with their whole domain."""
+    """Such rows move only with their whole organisation."""
 
 
 @attrs.frozen(eq=False)
@@ -175,7 +175,7 @@ LOCAL_TABLES: Final = (
     *("certificates", "challenges", "authority_accounts"),
     *("schema_version", "schema_functions", "unbroken", "move_marks", "own_cell", "database_epoch", "queued_notices"),
     *("cell_comparison", "left_rows"),
-    # The accounts of an organisation with several domains, or with terms, do not move.
+    # `functions/organisation_moves.sql` copies the record of an organisation.
     *("organisations", "domains", "sent_recipients"),
     # The cell directory passes the limits on.
     *("domain_quotas", "domain_usage"),

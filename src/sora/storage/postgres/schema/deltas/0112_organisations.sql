@@ -91,31 +91,6 @@ ALTER TABLE passwordless_domains ADD FOREIGN KEY (domain) REFERENCES domains ON 
 ALTER TABLE accounts ADD status_before_lock text;
 COMMENT ON COLUMN accounts.status_before_lock IS 'Set while the provider has suspended the account: the status to return to.';
 
--- A member in another organisation becomes the address under which the forward shows it now.
--- Only the cell directory knows that address for a member in another cell, so the job `hand_overs` converts those.
-ALTER TABLE forwards DISABLE TRIGGER USER;
-WITH targets AS (
-    SELECT f.account_id, t.n, t.member, t.address,
-           CASE WHEN a.account_id = x.id OR x.status = 'deleted' THEN t.address ELSE coalesce(p.address, t.address) END AS shown,
-           t.member <> 0 AND theirs.organisation_id IS DISTINCT FROM ours.organisation_id
-               AND NOT (x.id IS NULL AND f.member_ids ? t.member::text AND EXISTS (SELECT FROM own_cell)) AS is_foreign
-      FROM forwards AS f JOIN addresses AS o ON o.account_id = f.account_id AND o.is_primary
-      JOIN domains AS ours ON ours.domain = split_part(o.address, '@', 2)
-     CROSS JOIN unnest(f.addresses, f.members) WITH ORDINALITY AS t (address, member, n)
-      LEFT JOIN accounts AS x ON x.permanent_id = (f.member_ids ->> t.member::text)::uuid
-                             AND x.id NOT IN (SELECT account_id FROM absent_accounts)
-      LEFT JOIN addresses AS p ON p.account_id = x.id AND p.is_primary
-      LEFT JOIN addresses AS a ON a.address = regexp_replace(t.address, '\+[^@]*@', '@')
-      LEFT JOIN domains AS theirs ON theirs.domain = split_part(coalesce(p.address, t.address), '@', 2)
-)
-UPDATE forwards AS f SET addresses = c.addresses, members = c.members, member_ids = f.member_ids - c.released
-  FROM (SELECT account_id, array_agg(CASE WHEN is_foreign THEN shown ELSE address END ORDER BY n) AS addresses,
-               array_agg(CASE WHEN is_foreign THEN 0 ELSE member END ORDER BY n) AS members,
-               array_agg(member::text) FILTER (WHERE is_foreign) AS released
-          FROM targets GROUP BY account_id HAVING bool_or(is_foreign)) AS c
- WHERE c.account_id = f.account_id;
-ALTER TABLE forwards ENABLE TRIGGER USER;
-
 -- Triggers need their functions, which get their real text after the last delta. Until then, changes are repeated.
 DO $stub$
 DECLARE

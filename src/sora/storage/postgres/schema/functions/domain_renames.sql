@@ -1,5 +1,15 @@
 -- Gives all that a domain has to another domain, in one transaction. Rows keep their ids, so rights and lists follow.
 
+CREATE OR REPLACE FUNCTION list_widened_rights(former text, present text) RETURNS SETOF text LANGUAGE sql STABLE AS $$
+    SELECT format('%s is for %s, and would get all accounts of %s: remove these rights first', who, present, former)
+      FROM (SELECT 'the API key ' || name, ARRAY[domain] FROM api_keys
+             UNION ALL SELECT 'the master ' || name, domains FROM masters
+             UNION ALL SELECT 'the administrator ' || address, domains FROM administrators JOIN addresses USING (account_id)
+                        WHERE is_primary AND account_id NOT IN (SELECT account_id FROM absent_accounts)) AS k (who, domains)
+     WHERE present = ANY (domains) AND former <> ALL (domains)
+$$;
+COMMENT ON FUNCTION list_widened_rights IS 'Return a refusal for each right to an unused domain that a rename would widen.';
+
 CREATE OR REPLACE FUNCTION check_domain_rename(former text, present text, has_accounts boolean) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     PERFORM refuse_change(reason) FROM (
@@ -11,13 +21,7 @@ BEGIN
         SELECT format('%s requires a second factor or has no main passwords: give %s the same rules first', former, present)
          WHERE has_accounts AND has_stricter_sign_in(former, present)
          UNION ALL
-        -- An earlier rename has left them without accounts, for example.
-        SELECT format('%s is for %s, and would get all accounts of %s: remove these rights first', who, present, former)
-          FROM (SELECT 'the API key ' || name, ARRAY[domain] FROM api_keys
-                 UNION ALL SELECT 'the master ' || name, domains FROM masters
-                 UNION ALL SELECT 'the administrator ' || address, domains
-                             FROM administrators JOIN addresses USING (account_id) WHERE is_primary) AS k (who, domains)
-         WHERE NOT has_accounts AND present = ANY (domains) AND former <> ALL (domains)
+        SELECT list_widened_rights(former, present) WHERE NOT has_accounts
          UNION ALL
         SELECT format('after a restore, the account of %s is not back yet: restore it first', address)
           FROM awaited_addresses WHERE split_part(address, '@', 2) = former
@@ -147,7 +151,9 @@ BEGIN
     UPDATE grants SET domain = present WHERE domain = former;
 
     UPDATE domains SET main_domain = present WHERE former IN (domain, main_domain);
-    UPDATE domains SET has_had_addresses = true WHERE domain = present;
+    UPDATE domains SET has_had_addresses = true, is_prepared = (SELECT d.is_prepared FROM domains AS d WHERE d.domain = former)
+                                                               AND (is_prepared OR NOT has_accounts)
+     WHERE domain = present;
     PERFORM announce_organisation(domains);
 END $$;
 COMMENT ON FUNCTION rename_domain IS

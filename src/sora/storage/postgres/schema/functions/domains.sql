@@ -60,11 +60,12 @@ COMMENT ON FUNCTION refuse_change IS 'Raise an error with a reason, unless that 
 CREATE OR REPLACE FUNCTION begin_domain_change(named text[]) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     LOCK TABLE domains IN EXCLUSIVE MODE;
+    PERFORM refuse_moving_domains(named);
     PERFORM refuse_change(format('%s is an alias of %s: name that domain, or remove the alias', domain, main_domain))
        FROM alias_domains WHERE domain = ANY (named);
 END $$;
 COMMENT ON FUNCTION begin_domain_change IS
-    'Lock the table of domains, and refuse alias domains among the named ones.';
+    'Lock the table of domains, and refuse alias domains and moving ones among the named ones.';
 
 CREATE OR REPLACE FUNCTION announce_organisation(domains text[]) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -179,26 +180,35 @@ BEGIN
         kept := joining;
         joining := provide_organisation(one);
     END IF;
+    IF joining.state = 'prepared' AND kept.state IN ('active', 'locked') THEN
+        UPDATE domains SET is_prepared = true WHERE organisation_id = joining.id;
+        joining.state := kept.state;
+    END IF;
     IF (has_terms(joining) OR has_addresses(joining.id)) AND (kept.state, kept.strangers) <> (joining.state, joining.strangers) THEN
         PERFORM refuse_change(format(
             '%s and %s differ in their state, or in whether their people are strangers: see `sora-admin organisations`', one, other));
     END IF;
     UPDATE organisations
-       SET max_accounts = coalesce(max_accounts, joining.max_accounts),
+       SET is_customer = is_customer OR joining.is_customer, max_accounts = coalesce(max_accounts, joining.max_accounts),
            max_recipients = coalesce(max_recipients, joining.max_recipients), contact = coalesce(nullif(contact, ''), joining.contact)
      WHERE id = kept.id;
     UPDATE domains SET organisation_id = kept.id WHERE organisation_id = joining.id;
     PERFORM delete_unused_organisation(joining.id);
+    PERFORM release_crossing_forwards(one) WHERE kept.is_customer <> joining.is_customer;
+    PERFORM make_customer(one) FROM administrators AS a WHERE a.domains <@ (SELECT list_organisation_domains(one)) LIMIT 1;
     PERFORM announce_organisation(list_organisation_domains(one));
 END $$;
 COMMENT ON FUNCTION link_domains IS 'Join the organisations of two domains. That of the first one stays, unless it is unused.';
 
 CREATE OR REPLACE FUNCTION separate_domain(leaving text) RETURNS void LANGUAGE sql AS $$
     WITH made AS (
-        INSERT INTO organisations (state, max_accounts, max_recipients, strangers, contact)
-        SELECT state, max_accounts, max_recipients, strangers, contact FROM find_organisation(leaving) RETURNING id
+        INSERT INTO organisations (state, max_accounts, max_recipients, strangers, contact, is_customer)
+        SELECT CASE WHEN d.is_prepared AND state = 'active' THEN 'prepared' ELSE state END,
+               max_accounts, max_recipients, strangers, contact, is_customer
+          FROM find_organisation(leaving), domains AS d WHERE d.domain = leaving RETURNING id, state
     )
-    UPDATE domains SET organisation_id = made.id FROM made WHERE leaving IN (domain, main_domain)
+    UPDATE domains SET organisation_id = made.id, is_prepared = is_prepared AND made.state <> 'prepared'
+      FROM made WHERE leaving IN (domain, main_domain)
 $$;
 COMMENT ON FUNCTION separate_domain IS 'Give a domain and its aliases a new organisation with the same terms.';
 
@@ -212,6 +222,7 @@ BEGIN
     IF cardinality(domains) = 1 THEN
         RETURN;
     END IF;
+    PERFORM refuse_moving_domains(domains);
     concerned := ARRAY(SELECT account_id FROM addresses WHERE is_primary AND split_part(address, '@', 2) = ANY (domains));
 
     -- Without the group, a forward would lose mail, and a denial would open a mailbox to the group's members.
@@ -255,7 +266,10 @@ BEGIN
              UNION ALL SELECT 'the alias ' || domain FROM alias_domains WHERE main_domain = alias) AS own (text);
     former := provide_organisation(alias);
     present := provide_organisation(main);
-    UPDATE domains SET organisation_id = present.id, main_domain = main, owned_since = now() WHERE domain = alias;
+    UPDATE domains
+       SET organisation_id = present.id, main_domain = main, owned_since = now(),
+           is_prepared = former.state = 'prepared' AND present.state <> 'prepared' OR (SELECT is_prepared FROM domains WHERE domain = main)
+     WHERE domain = alias;
     PERFORM delete_unused_organisation(former.id);
     PERFORM announce_everyone();
 END $$;
@@ -270,6 +284,7 @@ BEGIN
     IF NOT FOUND THEN
         RETURN false;
     END IF;
+    PERFORM refuse_moving_domains(ARRAY[main]);
     UPDATE domains SET main_domain = NULL, owned_since = now() WHERE domain = alias;
     PERFORM separate_domain(alias);
     PERFORM announce_domain_accounts(main);

@@ -58,7 +58,7 @@ COMMENT ON FUNCTION read_forward IS 'Return the forward of an account as JSON, w
 
 CREATE OR REPLACE FUNCTION release_foreign_targets() RETURNS trigger LANGUAGE plpgsql AS $$
 DECLARE
-    own constant uuid := (SELECT id FROM find_organisation(domain_of(NEW.account_id)));
+    own_domain constant text := domain_of(NEW.account_id);
     released text[] := '{}';
     target record;
 BEGIN
@@ -73,7 +73,9 @@ BEGIN
           LEFT JOIN addresses AS p ON p.account_id = x.id AND p.is_primary
           LEFT JOIN addresses AS a ON a.address = resolve_address(regexp_replace(NEW.addresses[t.n], '\+[^@]*@', '@'))
          WHERE NEW.members[t.n] <> 0
-           AND own IS DISTINCT FROM (SELECT id FROM find_organisation(coalesce(p.address, t.entry ->> 0)))
+           AND NOT have_same_owner(own_domain, coalesce(p.address, t.entry ->> 0))
+           -- The next holder of a deleted member's address was never added.
+           AND NOT (t.entry ->> 4)::boolean AND (x.id IS NOT NULL OR EXISTS (SELECT FROM own_cell))
     LOOP
         released := released || NEW.members[target.n]::text;
         NEW.members[target.n] := 0;
@@ -82,4 +84,4 @@ BEGIN
     NEW.member_ids := NEW.member_ids - released;
     RETURN NEW;
 END $$;
-COMMENT ON FUNCTION release_foreign_targets IS 'Keep only the address of each target that is an account of another organisation.';
+COMMENT ON FUNCTION release_foreign_targets IS 'Keep only the address of each target that is an account of another owner.';

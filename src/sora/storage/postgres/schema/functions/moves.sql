@@ -172,6 +172,7 @@ CREATE OR REPLACE FUNCTION return_left_rows(of_move text, tables text[]) RETURNS
 DECLARE
     kept record;
 BEGIN
+    PERFORM adopt_organisation(content) FROM left_rows WHERE move = of_move AND name = 'organisations';
     -- `name` is the table that had the row, and `content` is the row as JSON.
     FOR kept IN SELECT name, content FROM left_rows WHERE move = of_move AND name = ANY (tables)
                  ORDER BY array_position(tables, name)

@@ -7,6 +7,12 @@ $$;
 COMMENT ON FUNCTION find_organisation IS
     'Answer "whose is this?" for a domain, an address or a group. An account belongs where its primary address does.';
 
+CREATE OR REPLACE FUNCTION have_same_owner(one text, other text) RETURNS boolean LANGUAGE sql STABLE AS $$
+    SELECT (SELECT id FROM find_organisation(one) WHERE is_customer)
+           IS NOT DISTINCT FROM (SELECT id FROM find_organisation(other) WHERE is_customer)
+$$;
+COMMENT ON FUNCTION have_same_owner IS 'Return whether two domains or addresses belong to one customer, or both to the operator.';
+
 CREATE OR REPLACE FUNCTION has_terms(o organisations) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
     SELECT o.state <> 'active' OR o.max_accounts IS NOT NULL OR o.max_recipients IS NOT NULL OR o.strangers OR o.contact <> ''
 $$;
@@ -61,6 +67,46 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION provide_organisation IS 'Return the organisation of a domain. A new domain gets one of its own.';
 
+CREATE OR REPLACE FUNCTION list_crossing_forwards(of_domain text) RETURNS TABLE (account_id bigint, address text, is_here boolean)
+LANGUAGE sql STABLE AS $$
+    SELECT f.account_id, o.address,
+           bool_and(m.address IS NOT NULL OR split_part(t.address, '@', 2) = split_part(o.address, '@', 2))
+           OR NOT EXISTS (SELECT FROM own_cell)
+      FROM (SELECT list_organisation_domains(of_domain) OFFSET 0) AS own (domains), forwards AS f
+      JOIN addresses AS o ON o.account_id = f.account_id AND o.is_primary
+     CROSS JOIN unnest(f.addresses, f.members) AS t (address, number)
+      LEFT JOIN accounts AS x ON x.permanent_id = (f.member_ids ->> t.number::text)::uuid
+      LEFT JOIN addresses AS m ON m.account_id = coalesce(x.id, t.number) AND m.is_primary
+                              AND m.account_id NOT IN (SELECT k.account_id FROM absent_accounts AS k)
+     WHERE t.number <> 0 AND f.account_id NOT IN (SELECT k.account_id FROM held_accounts AS k)
+     GROUP BY f.account_id, o.address
+    HAVING bool_or((split_part(o.address, '@', 2) = ANY (own.domains))
+                   <> (split_part(coalesce(m.address, t.address), '@', 2) = ANY (own.domains)))
+$$;
+COMMENT ON FUNCTION list_crossing_forwards IS
+    'Return the forwards that follow an account into or out of an organisation. is_here: this cell knows their present addresses.';
+
+CREATE OR REPLACE FUNCTION release_crossing_forwards(of_domain text) RETURNS void LANGUAGE sql AS $$
+    UPDATE forwards SET addresses = addresses
+     WHERE account_id IN (SELECT account_id FROM list_crossing_forwards(of_domain) WHERE is_here)
+$$;
+COMMENT ON FUNCTION release_crossing_forwards IS
+    'Run `release_foreign_targets` after a domain has got another owner. The job `hand_overs` does that across cells.';
+
+CREATE OR REPLACE FUNCTION make_customer(of_domain text) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    owner constant organisations := provide_organisation(of_domain);
+    first text;
+BEGIN
+    IF NOT owner.is_customer THEN
+        UPDATE organisations SET is_customer = true WHERE id = owner.id;
+        SELECT coalesce(main_domain, domain) INTO first FROM domains WHERE domain = of_domain;
+        PERFORM release_crossing_forwards(first) WHERE has_addresses(owner.id);
+        PERFORM announce_domain_accounts(domain) FROM domains WHERE organisation_id = owner.id;
+    END IF;
+END $$;
+COMMENT ON FUNCTION make_customer IS 'Record the decision that a domain''s organisation is not the operator''s own.';
+
 CREATE OR REPLACE FUNCTION provide_named_domains() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     IF TG_TABLE_NAME IN ('administrators', 'masters') THEN
@@ -68,9 +114,17 @@ BEGIN
     ELSIF NEW.domain IS NOT NULL THEN
         PERFORM provide_organisation(NEW.domain);
     END IF;
+    IF current_setting('sora.is_moving', true) = 'on' THEN
+        RETURN NEW;
+    ELSIF TG_TABLE_NAME = 'api_keys' THEN
+        PERFORM make_customer(NEW.domain) WHERE NEW.domain IS NOT NULL;
+    ELSIF TG_TABLE_NAME = 'administrators' THEN
+        PERFORM make_customer(min(domain)) FROM domains WHERE domain = ANY (NEW.domains) HAVING count(DISTINCT organisation_id) = 1;
+    END IF;
     RETURN NEW;
 END $$;
-COMMENT ON FUNCTION provide_named_domains IS 'Give each domain that a new row names an organisation.';
+COMMENT ON FUNCTION provide_named_domains IS
+    'Give each domain that a new row names an organisation. A key or an administrator of its own makes that a customer.';
 
 CREATE OR REPLACE FUNCTION admit_address(given addresses) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -81,7 +135,9 @@ BEGIN
         RETURN;
     END IF;
     UPDATE domains SET has_had_addresses = true WHERE domain = name AND has_had_addresses IS NOT TRUE;
-    IF owner.state = 'ended' THEN
+    IF current_setting('sora.is_moving', true) = 'on' THEN
+        RETURN;
+    ELSIF owner.state = 'ended' THEN
         PERFORM refuse_change(format(
             'the organisation of %s has ended: activate it again, or purge its domain for the next owner', name));
     END IF;
@@ -100,12 +156,19 @@ CREATE OR REPLACE FUNCTION admit_to_organisation() RETURNS trigger LANGUAGE plpg
 BEGIN
     IF TG_TABLE_NAME = 'addresses' THEN
         PERFORM admit_address(NEW);
+        IF NOT NEW.is_primary AND current_setting('sora.is_moving', true) IS DISTINCT FROM 'on'
+           AND NOT have_same_owner(NEW.address, domain_of(NEW.account_id)) THEN
+            PERFORM refuse_change(format(
+                '%1$s is outside the organisation of %2$s. If both domains have one owner, run `sora-admin domains link %2$s %3$s`',
+                NEW.address, domain_of(NEW.account_id), split_part(NEW.address, '@', 2)));
+        END IF;
     ELSE
         PERFORM admit_address(a) FROM addresses AS a WHERE a.account_id = NEW.id;
     END IF;
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION admit_to_organisation IS 'Call `admit_address` for a new address, and for those of a restored account.';
+COMMENT ON FUNCTION admit_to_organisation IS
+    'Call `admit_address` for a new address, and for those of a restored account. Refuse an alias in another owner''s domain.';
 
 -- ------------------------------------------------------------ the terms
 
@@ -118,7 +181,17 @@ BEGIN
     PERFORM refuse_change('nodes of the previous release would ignore this: upgrade all nodes first')
        FROM schema_version HAVING max(compat_version) < 112;
     LOCK TABLE domains IN EXCLUSIVE MODE;
+    PERFORM refuse_moving_domains(ARRAY[of_domain]);
+    PERFORM make_customer(of_domain) WHERE terms <> '{}';
     former := provide_organisation(of_domain);
+    IF terms ->> 'state' = 'active' THEN
+        UPDATE domains SET is_prepared = false WHERE is_prepared AND of_domain IN (domain, main_domain);
+        IF FOUND THEN
+            -- Activating a further domain does not lift a lock.
+            terms := terms - 'state';
+            PERFORM announce_organisation(ARRAY(SELECT domain FROM domains WHERE organisation_id = former.id));
+        END IF;
+    END IF;
     wanted := jsonb_populate_record(former, terms);
     UPDATE organisations
        SET state = wanted.state, max_accounts = wanted.max_accounts, max_recipients = wanted.max_recipients,
@@ -127,13 +200,32 @@ BEGIN
     IF ends_sign_ins THEN
         PERFORM end_sign_ins(x.id, '', false) FROM (SELECT id FROM list_organisation_accounts(former.id) ORDER BY id) AS x;
     END IF;
+    IF former.state IN ('prepared', 'locked') AND wanted.state <> former.state THEN
+        -- The wait does not count towards the time after which a message is given up.
+        UPDATE outbox SET next_at = now(), created_at = now(), tried_at = NULL, error = NULL
+         WHERE failed_at IS NULL AND error = 'it waits until its organisation is active'
+           AND account_id IN (SELECT id FROM list_organisation_accounts(former.id));
+        PERFORM announce_outgoing_mail_queued();
+    END IF;
     IF (wanted.state, wanted.contact, wanted.strangers) <> (former.state, former.contact, former.strangers) THEN
         PERFORM announce_organisation(ARRAY(SELECT domain FROM domains WHERE organisation_id = former.id));
     END IF;
 END $$;
 COMMENT ON FUNCTION set_organisation_terms IS 'Change those columns of a domain''s organisation that `terms` names.';
 
-CREATE OR REPLACE FUNCTION count_organisation_recipients(account bigint, added bigint) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION create_organisation(of_domain text, terms jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    LOCK TABLE domains IN EXCLUSIVE MODE;
+    IF EXISTS (SELECT FROM find_organisation(of_domain) AS o WHERE o.is_customer OR is_tied(o) OR has_addresses(o.id)) THEN
+        RETURN false;
+    END IF;
+    PERFORM set_organisation_terms(of_domain, terms, false);
+    RETURN true;
+END $$;
+COMMENT ON FUNCTION create_organisation IS 'Give a free domain to a new customer. Returns false if the domain is taken.';
+
+CREATE OR REPLACE FUNCTION count_organisation_recipients(account bigint, added bigint, is_automatic boolean) RETURNS void
+LANGUAGE plpgsql AS $$
 DECLARE
     name constant text := domain_of(account);
     owner organisations;
@@ -144,9 +236,11 @@ BEGIN
     END IF;
     PERFORM pg_advisory_xact_lock(hashtextextended('sora sending limit ' || owner.id, 0));
     DELETE FROM sent_recipients WHERE organisation_id = owner.id AND minute <= now() - interval '1 hour';
-    INSERT INTO sent_recipients AS s VALUES (owner.id, date_trunc('minute', now()), added)
-        ON CONFLICT (organisation_id, minute) DO UPDATE SET recipients = s.recipients + added;
-    IF (SELECT sum(recipients) FROM sent_recipients WHERE organisation_id = owner.id) > owner.max_recipients THEN
+    INSERT INTO sent_recipients AS s VALUES (owner.id, date_trunc('minute', now()), added, added * is_automatic::integer)
+        ON CONFLICT (organisation_id, minute)
+        DO UPDATE SET recipients = s.recipients + added, automatic = s.automatic + excluded.automatic;
+    IF (SELECT sum(CASE WHEN is_automatic THEN recipients ELSE recipients - automatic END)
+          FROM sent_recipients WHERE organisation_id = owner.id) > owner.max_recipients THEN
         RAISE EXCEPTION USING ERRCODE = 'SO006', MESSAGE = format(
             'the organisation of %s may send mail to at most %s recipients within an hour', name, owner.max_recipients);
     END IF;

@@ -6,21 +6,26 @@ DECLARE
     -- Each recipient of the last hour is a remembered key with this prefix.
     mark constant bytea := substring(sha256('submitted recipients') FOR 16);
     after constant bytea := mark || decode(repeat('ff', 17), 'hex');
+    -- Incoming mail causes these. They get only what people leave of the limit, so that no stranger can use it up.
+    is_automatic constant boolean := EXISTS (SELECT FROM outbox WHERE id = ANY (messages) AND reason <> 'submission');
+    automatic_mark constant bytea := mark || 'automatic'::bytea;
     added bigint;
 BEGIN
     PERFORM pg_advisory_xact_lock(hashtextextended('sora sending limit', account));
     INSERT INTO remembered AS r (account_id, key, until)
-    SELECT account, mark || coalesce(int8send(m), uuid_send(gen_random_uuid())), now() + interval '1 hour'
+    SELECT account, CASE WHEN is_automatic THEN automatic_mark ELSE mark END || coalesce(int8send(m), uuid_send(gen_random_uuid())),
+           now() + interval '1 hour'
       FROM unnest(messages) AS m
         ON CONFLICT (account_id, key) DO UPDATE SET until = excluded.until WHERE r.until <= now();
     GET DIAGNOSTICS added = ROW_COUNT;
     IF added > 0 AND recipients_max < (
         SELECT count(*) FROM remembered WHERE account_id = account AND key > mark AND key < after AND until > now()
+           AND (is_automatic OR position(automatic_mark IN key) = 0)
     ) THEN
         RAISE EXCEPTION USING ERRCODE = 'SO006',
             MESSAGE = format('the account may send mail to at most %s recipients within an hour', recipients_max);
     END IF;
-    PERFORM count_organisation_recipients(account, added) WHERE added > 0;
+    PERFORM count_organisation_recipients(account, added, is_automatic) WHERE added > 0;
 END $$;
 COMMENT ON FUNCTION count_recipients IS
     'Count recipients towards the sending limit of an account. messages: for each recipient the id of its row of outbox, '
