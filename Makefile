@@ -108,6 +108,10 @@ test-docs: venv  ## [minutes] run the commands of the guides, and compare their 
 test-upgrade: venv  ## [minutes] upgrade the previous release's package on a clean Debian, and roll back (as root; NEXT_DEBIAN=trixie)
 	@exec $(CONTAINED) $(BIN)/python -m tests.documentation.upgrade $(if $(NEXT_DEBIAN),--next-debian $(NEXT_DEBIAN)) $(DEBIAN)
 
+.PHONY: test-image
+test-image: venv  ## [minutes] build both images with Podman, and follow their guides (as root; PAGES=compose; ENGINE=DIR keeps the images)
+	@exec $(CONTAINED) $(BIN)/python -m tests.documentation.containers $(if $(ENGINE),--engine '$(ENGINE)') $(ARGS) $(PAGES)
+
 SITE_TOOLS := build/site-tools
 $(SITE_TOOLS)/.ready: docs/site/requirements.txt
 	$(PYTHON) -m venv --clear $(SITE_TOOLS)
@@ -195,7 +199,7 @@ system: venv  ## [minutes] take random steps through the whole system, and compa
 
 .PHONY: faults
 # These tests need a real disk, and more room than memory has.
-faults test-long test-docs test-upgrade: export TMPDIR ?= /tmp
+faults test-long test-docs test-image test-upgrade: export TMPDIR ?= /tmp
 faults: venv  ## [hours] run the long tests: costly inputs, kills in both layouts, and the tests that are too slow for `make test` (SEED=N, KILLS=N)
 	$(BIN)/python -m tests.cost --seed $(or $(SEED),1) --minutes $(or $(COST_MINUTES),60)
 	$(BIN)/python -m tests.cost.jmap_requests --seed $(or $(SEED),1)

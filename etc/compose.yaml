@@ -1,8 +1,8 @@
-# sora and its PostgreSQL, with everything in volumes. In a checkout, as root:
+# sora and its PostgreSQL, for your own mail server; ../compose.yaml is a whole mail host. In a checkout, as root:
 #
 #   make image
 #   openssl rand -hex 24 > etc/database-password && chown 990 etc/database-password && chmod 400 etc/database-password
-#   docker compose --file etc/compose.yaml up --detach
+#   docker compose --file etc/compose.yaml up --wait
 #   docker compose --file etc/compose.yaml exec sora sora-admin accounts create --email you@example.org
 #
 # Mail clients connect to ports 993 and 4190, and browsers to 443. The admin page is at
@@ -14,6 +14,8 @@ services:
   sora:
     build: ..
     image: sora
+    # Relays demand a full name, and a replaced container must keep it.
+    hostname: ${SORA_HOSTNAME:-sora.localdomain}
     depends_on:
       database:
         condition: service_healthy
@@ -28,6 +30,12 @@ services:
     environment:
       SORA_CONFIG: /etc/sora/sora.toml
       # These come from the shell, or from the file etc/.env.
+      SORA_BACKUP_PLACE:
+      SORA_BACKUP_KEY:
+      SORA_PASSWORD_MIN_LENGTH:
+      SORA_IMAP_URL:
+      SORA_SUBMISSION_URL:
+      SORA_JMAP_URL:
       SORA_RELAY_TYPE:
       SORA_RELAY_SMTP_HOST:
       SORA_RELAY_SMTP_TLS:

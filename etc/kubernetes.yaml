@@ -1,5 +1,8 @@
-# sora on Kubernetes, with a PostgreSQL and an object store that are there already. Put in your host names, then:
+# sora on Kubernetes, with a PostgreSQL and an object store that are there already. Push the image of `make image` to your
+# registry, and put in that and your host names. Keep a copy of backup-key elsewhere.
 #
+#   openssl rand -hex 32 > backup-key && openssl rand -hex 32 > cluster-key
+#   kubectl create secret generic sora-keys --from-file=backup-key --from-file=cluster-key
 #   kubectl create secret generic sora --from-file=database-password --from-file=s3-access-key --from-file=s3-secret-key
 #   kubectl create secret tls sora-tls --cert=fullchain.pem --key=privkey.pem
 #   kubectl apply --filename=kubernetes.yaml
@@ -14,6 +17,8 @@ data:
   sora.toml: |
     [process]
     hostname = "mail.example.org"
+    # The default follows the processors of the node, for which the memory below may be too little.
+    workers = 2
 
     # For what is cached.
     [embedded]
@@ -28,6 +33,31 @@ data:
     bucket = "mail"
     access_key = "file:/run/secrets/sora/s3-access-key"
     secret_key = "file:/run/secrets/sora/s3-secret-key"
+
+    [backup]
+    place = "s3://mail-backups/sora"
+    key = "file:/run/secrets/sora-keys/backup-key"
+    keep = "30d"
+
+    [backup.s3]
+    endpoint = "https://s3.example.org"
+    access_key = "file:/run/secrets/sora/s3-access-key"
+    secret_key = "file:/run/secrets/sora/s3-secret-key"
+
+    # The pods share their limits and blocked addresses.
+    [cluster]
+    enabled = true
+    node_id = "env-or-default:HOSTNAME"
+    peers = ["sora-peers:7946"]
+    secret_key = "file:/run/secrets/sora-keys/cluster-key"
+
+    # Your mail server, which must relay for the pods.
+    [relay]
+    type = "smtp"
+    smtp_host = "smtp.example.org:25"
+
+    [auth]
+    password_min_length = 12
 
     [tls]
     cert_file = "/run/secrets/sora-tls/tls.crt"
@@ -47,6 +77,27 @@ data:
 
     [servers.lmtp]
     addr = ":2003"
+
+    [servers.webmail]
+    type = "http_user_api"
+    addr = ":8443"
+    tls = true
+    webmail = true
+    allowed_hosts = ["0.0.0.0/0", "::/0"]
+
+    # Postfix checks passwords and senders with these three: name only its addresses.
+    [servers.auth]
+    type = "dovecot_auth"
+    addr = ":2004"
+    allowed_hosts = ["10.0.0.25"]
+
+    [servers.socketmap]
+    addr = ":2005"
+    allowed_hosts = ["10.0.0.25"]
+
+    [servers.milter]
+    addr = ":2006"
+    allowed_hosts = ["10.0.0.25"]
 
     # Answers the probes of the nodes, and Prometheus: name their networks.
     [servers.metrics]
@@ -83,12 +134,16 @@ spec:
             matchLabels: {app.kubernetes.io/name: sora}
       containers:
         - name: sora
-          image: sora
+          image: registry.example.org/sora:1.2
           env:
             - {name: SORA_CONFIG, value: /etc/sora/sora.toml}
           ports:
             - {name: imaps, containerPort: 1993}
             - {name: lmtp, containerPort: 2003}
+            - {name: webmail, containerPort: 8443}
+            - {name: auth, containerPort: 2004}
+            - {name: socketmap, containerPort: 2005}
+            - {name: milter, containerPort: 2006}
             - {name: metrics, containerPort: 9090}
           # The first start brings the database up to date, which may take minutes.
           startupProbe:
@@ -115,6 +170,7 @@ spec:
           volumeMounts:
             - {name: config, mountPath: /etc/sora, readOnly: true}
             - {name: secrets, mountPath: /run/secrets/sora, readOnly: true}
+            - {name: keys, mountPath: /run/secrets/sora-keys, readOnly: true}
             - {name: tls, mountPath: /run/secrets/sora-tls, readOnly: true}
             - {name: state, mountPath: /var/lib/sora}
             - {name: tmp, mountPath: /tmp}
@@ -123,6 +179,8 @@ spec:
           configMap: {name: sora}
         - name: secrets
           secret: {secretName: sora, defaultMode: 0440}
+        - name: keys
+          secret: {secretName: sora-keys, defaultMode: 0440}
         - name: tls
           secret: {secretName: sora-tls, defaultMode: 0440}
         - name: state
@@ -152,6 +210,7 @@ spec:
   selector: {app.kubernetes.io/name: sora}
   ports:
     - {name: imaps, port: 993, targetPort: imaps}
+    - {name: webmail, port: 443, targetPort: webmail}
 ---
 # For your mail servers: whoever reaches it may deliver.
 apiVersion: v1
@@ -163,3 +222,66 @@ spec:
   selector: {app.kubernetes.io/name: sora}
   ports:
     - {name: lmtp, port: 24, targetPort: lmtp}
+    - {name: auth, port: 2004, targetPort: auth}
+    - {name: socketmap, port: 2005, targetPort: socketmap}
+    - {name: milter, port: 2006, targetPort: milter}
+---
+# This name resolves to the addresses of all pods.
+apiVersion: v1
+kind: Service
+metadata:
+  name: sora-peers
+  labels: {app.kubernetes.io/name: sora}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/name: sora}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: sora-backup
+  labels: {app.kubernetes.io/name: sora}
+spec:
+  schedule: "30 3 * * *"
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      template:
+        spec:
+          restartPolicy: Never
+          automountServiceAccountToken: false
+          securityContext:
+            runAsNonRoot: true
+            runAsUser: 990
+            runAsGroup: 990
+            fsGroup: 990
+            seccompProfile: {type: RuntimeDefault}
+          containers:
+            - name: sora
+              image: registry.example.org/sora:1.2
+              command: [sora-admin, backup]
+              securityContext:
+                allowPrivilegeEscalation: false
+                readOnlyRootFilesystem: true
+                capabilities: {drop: [ALL]}
+              volumeMounts:
+                - {name: config, mountPath: /etc/sora, readOnly: true}
+                - {name: secrets, mountPath: /run/secrets/sora, readOnly: true}
+                - {name: keys, mountPath: /run/secrets/sora-keys, readOnly: true}
+                - {name: tls, mountPath: /run/secrets/sora-tls, readOnly: true}
+                - {name: state, mountPath: /var/lib/sora}
+                - {name: tmp, mountPath: /tmp}
+          volumes:
+            - name: config
+              configMap: {name: sora}
+            - name: secrets
+              secret: {secretName: sora, defaultMode: 0440}
+            - name: keys
+              secret: {secretName: sora-keys, defaultMode: 0440}
+            - name: tls
+              secret: {secretName: sora-tls, defaultMode: 0440}
+            - name: state
+              emptyDir: {sizeLimit: 4Gi}
+            - name: tmp
+              emptyDir: {}

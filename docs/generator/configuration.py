@@ -51,8 +51,8 @@ directory of bodies, and listens [on loopback](../operate/ports.md#without-quick
 * Durations: `"30s"`, `"1h30m"`, `"14d"`, `"2w"`. Sizes: `"64kb"`, `"25mb"`, `"1gb"` (multiples of 1024), or bytes.
 * Secrets can be in an environment variable (`"env:NAME"`) or a file (`"file:PATH"`, without its last line end), and so
   can the bucket, endpoint, region and keys of `[s3]`. Secrets are never shown or logged.
-* A setting with a text, `true` or `false` can be `"env-or-default:NAME"`. It keeps its default if that variable is
-  missing or empty.
+* A text, a count, `true`, `false` or an item of a list can be `"env-or-default:NAME"`. It is left out if that variable
+  is missing or empty.
 * Relative paths start at the directory of the configuration file.
 
 `make docs` writes this page and `etc/sora.toml` from the classes in `src/sora/config`.

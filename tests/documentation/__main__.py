@@ -17,6 +17,7 @@ from typing import Final
 from tests.documentation.pages import (
     CLEAN_DEBIAN,
     GUIDES,
+    IN_CONTAINERS,
     CodeBlock,
     has_shape,
     list_blocks,
@@ -38,7 +39,7 @@ class BlockFailed(Exception):
 def run_block(block: CodeBlock, folder: Path) -> str:
     """Run the scene of a block and its commands, and return their output. Raises `BlockFailed`."""
     if "test" in block.notes:
-        run_checked(f"{{ {block.notes['test']}; }} <<'END OF BLOCK'\n{block.text}END OF BLOCK", folder)
+        run_checked(block.preparation, folder)
     if block.language != "sh":
         return ""
     return run_checked(block.text, folder, block.answers, int(block.notes.get("exit code", 0)))
@@ -56,7 +57,11 @@ def run_checked(script: str, folder: Path, answers: Sequence[str] | None = None,
 
 def run_page(page: Path, folder: Path, *, may_write: bool) -> bool:
     """Run the blocks of a page on a fresh host, and tell whether all work as the page says."""
-    blocks = [block for block in list_blocks(page.read_text()) if not {"not run", CLEAN_DEBIAN} & block.notes.keys()]
+    blocks = [
+        block
+        for block in list_blocks(page.read_text())
+        if not {"not run", CLEAN_DEBIAN, IN_CONTAINERS} & block.notes.keys()
+    ]
     if not any(block.language == "sh" for block in blocks):
         return True
     changed: list[tuple[CodeBlock, str]] = []

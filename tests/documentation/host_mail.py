@@ -4,10 +4,12 @@ host_mail.py receive FILE    sends to port 25 until FILE exists, and prints the 
                              (a further argument is the number of earlier ones)
 host_mail.py expect COUNT    waits until INBOX has that many of them, each once
 host_mail.py send            sends a message to another domain, as a mail program does
+host_mail.py relay           fails if port 25 takes mail for another domain
 """
 
 import contextlib
 import imaplib
+import os
 import smtplib
 import ssl
 import sys
@@ -15,7 +17,8 @@ import time
 from email.utils import formatdate, make_msgid
 from pathlib import Path
 
-USER, PASSWORD = "ann@example.org", "a password for the test"
+USER, PASSWORD = "ann@example.org", "a long password"
+HOST = os.environ.get("MAIL_HOST", "127.0.0.1")
 # The host has only the certificate that it has made itself.
 TLS = ssl._create_unverified_context()  # noqa: S323
 
@@ -31,7 +34,7 @@ def receive_until(file: str, earlier: str = "0") -> None:
     count = int(earlier)
     while not Path(file).exists() or count == int(earlier):
         try:
-            with smtplib.SMTP("127.0.0.1", 25, "other.example.net", timeout=120) as smtp:
+            with smtplib.SMTP(HOST, 25, "other.example.net", timeout=120) as smtp:
                 smtp.sendmail("bob@example.com", USER, make_message("bob@example.com", USER, f"numbered {count}"))
             count += 1
         except smtplib.SMTPRecipientsRefused as error:
@@ -46,7 +49,7 @@ def expect_messages(count: str) -> None:
     """Wait until all numbered messages are in INBOX or Junk."""
     subjects: list[bytes] = []
     for _ in range(120):
-        with contextlib.suppress(OSError), imaplib.IMAP4_SSL("127.0.0.1", ssl_context=TLS) as imap:
+        with contextlib.suppress(OSError), imaplib.IMAP4_SSL(HOST, ssl_context=TLS) as imap:
             imap.login(USER, PASSWORD)
             subjects = []
             for mailbox in ("INBOX", "Junk"):
@@ -61,10 +64,21 @@ def expect_messages(count: str) -> None:
 
 def send_message() -> None:
     """Submit a message for another domain."""
-    with smtplib.SMTP_SSL("127.0.0.1", context=TLS, timeout=120) as smtp:
+    with smtplib.SMTP_SSL(HOST, context=TLS, timeout=120) as smtp:
         smtp.login(USER, PASSWORD)
         smtp.sendmail(USER, "bob@example.com", make_message(USER, "bob@example.com", "outgoing"))
 
 
+def expect_no_relay() -> None:
+    """Offer a message for another domain without a sign-in."""
+    with smtplib.SMTP(HOST, 25, "other.example.net", timeout=120) as smtp:
+        smtp.ehlo()
+        smtp.mail(USER)
+        code, text = smtp.rcpt("bob@example.com")
+    assert code >= 400, text
+    assert b"relay" in text.lower(), text
+
+
 if __name__ == "__main__":
-    {"receive": receive_until, "expect": expect_messages, "send": send_message}[sys.argv[1]](*sys.argv[2:])
+    actions = {"receive": receive_until, "expect": expect_messages, "send": send_message, "relay": expect_no_relay}
+    actions[sys.argv[1]](*sys.argv[2:])

@@ -2,7 +2,7 @@
 
 import re
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -14,6 +14,8 @@ OMISSION: Final = "…"
 """A line with only this stands for any lines of an output."""
 CLEAN_DEBIAN: Final = "on a clean Debian"
 """The note of blocks that `readme.py` and `upgrade.py` run."""
+IN_CONTAINERS: Final = "in containers"
+"""The note of blocks that `containers.py` runs."""
 
 _BLOCK: Final = re.compile(
     r"^(?P<notes>(?: *<!-- .* -->\n)*)(?P<indent> *)```(?P<language>\w*)\n(?P<text>(?:.*\n)*?)(?P=indent)```\n",
@@ -48,6 +50,11 @@ class CodeBlock:
         """What the reader types at the questions of these commands."""
         return self.notes["answers"].split(", ") if "answers" in self.notes else []
 
+    @property
+    def preparation(self) -> str:
+        """The script that runs before the block, and has its text as input; empty if there is none."""
+        return f"{{ {self.notes['test']}; }} <<'END OF BLOCK'\n{self.text}END OF BLOCK" if "test" in self.notes else ""
+
 
 def list_blocks(page: str) -> Iterator[CodeBlock]:
     """Yield the blocks of a page. An output is part of the commands above it."""
@@ -71,6 +78,16 @@ def _make_block(match: re.Match[str]) -> CodeBlock:
         span=match.span("text"),
         indent=match["indent"],
     )
+
+
+def follow_block(block: CodeBlock, run_script: Callable[[str, list[str] | None], str]) -> None:
+    """Run a block between the commands of its notes. `run_script` takes a script, and the answers for its terminal."""
+    if block.preparation:
+        run_script(block.preparation, None)
+    if block.language == "sh":
+        run_script(block.text, block.answers)
+    if "then" in block.notes:
+        run_script(block.notes["then"], None)
 
 
 def list_shapes(output: str) -> list[str]:

@@ -387,7 +387,7 @@ start_smarthost() {
     postfix start
     # Under systemd, Debian copies these files to where Postfix's processes are confined.
     install -D -m 644 -t /var/spool/postfix/etc /etc/{hosts,nsswitch.conf,services}
-    setsid python3 "$(dirname "$BASH_ENV")/smarthost.py" "$PASSWORD" > /srv/page/smarthost.log 2>&1 < /dev/null &
+    setsid python3 "$(dirname "$BASH_ENV")/smarthost.py" "$PASSWORD" 127.0.0.3 > /srv/page/smarthost.log 2>&1 < /dev/null &
     echo $! > /run/smarthost.server
     wait_for grep listening /srv/page/smarthost.log
 }

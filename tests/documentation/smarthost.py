@@ -1,4 +1,4 @@
-"""The smarthost of the guides: `python3 smarthost.py PASSWORD`, on the isolated host.
+"""The smarthost of the guides: `python3 smarthost.py PASSWORD ADDRESS`, on the isolated host.
 
 It takes mail on ports 587 and 465 only with TLS and the password, and appends it to a file.
 """
@@ -12,7 +12,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-ADDRESS: Final = "127.0.0.3"
 USER: Final = "ann@example.net"
 MAILBOX: Final = Path("/srv/page/smarthost.mbox")
 
@@ -60,5 +59,5 @@ def serve_port(listener: socket.socket, password: str) -> None:
 
 if __name__ == "__main__":
     for port in (465, 587):
-        threading.Thread(target=serve_port, args=(socket.create_server((ADDRESS, port)), sys.argv[1])).start()
+        threading.Thread(target=serve_port, args=(socket.create_server((sys.argv[2], port)), sys.argv[1])).start()
     print("listening", flush=True)

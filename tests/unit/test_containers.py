@@ -84,10 +84,10 @@ class KubernetesTests(unittest.SynchronousTestCase):
         named = {one["name"]: one["containerPort"] for one in self.container["ports"]}
         self.assertEqual(named, ports(read(self.text)))
         services = [one for one in self.objects if one["kind"] == "Service"]
-        self.assertEqual(len(services), 2)
+        self.assertEqual(len(services), 3)
         for service in services:
             self.assertEqual(service["spec"]["selector"], self.deployment["spec"]["selector"]["matchLabels"])
-            self.assertLessEqual({one["targetPort"] for one in service["spec"]["ports"]}, set(named))
+            self.assertLessEqual({one["targetPort"] for one in service["spec"].get("ports", ())}, set(named))
 
     def test_kubernetes_probes_use_the_metrics_port(self) -> None:
         asked = {name: self.container[name]["httpGet"] for name in ("startupProbe", "livenessProbe", "readinessProbe")}

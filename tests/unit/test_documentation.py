@@ -233,9 +233,11 @@ class DocumentationTests(unittest.SynchronousTestCase):
         listed = {index.parent / link for index in indexes for link in LINK.findall(index.read_text())}
         self.assertEqual(set((ROOT / "docs").rglob("*.md")) - listed, {ROOT / "docs/README.md"})
 
-    def test_readme_has_the_commands_that_are_tested_on_a_clean_debian(self) -> None:
-        guides = (block for page in GUIDES if page.parent.name == "start" for block in list_blocks(page.read_text()))
+    def test_readme_has_the_commands_that_are_tested_in_the_guides(self) -> None:
+        pages = [ROOT / "docs/start" / name for name in ("try-it.md", "first-host.md")]
+        guides = (block for page in pages for block in list_blocks(page.read_text()))
         tested = {line for block in guides if CLEAN_DEBIAN in block.notes for line in block.text.splitlines()}
+        tested |= set(next(list_blocks((ROOT / "docs/start/compose.md").read_text())).text.splitlines())
         readme = list_blocks((ROOT / "README.md").read_text())
         shown = {line.partition("#")[0].strip() for block in readme for line in block.text.splitlines()}
         self.assertEqual(shown, {*tested, "git clone URL sora", "cd sora", "make test"})

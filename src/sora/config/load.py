@@ -22,6 +22,12 @@ from sora.core.encoding import decode_file_text
 from sora.core.errors import ConfigurationInvalid
 
 OPTIONAL_VARIABLE: Final = "env-or-default:"
+_DIGITS_MAX: Final = 18
+
+
+def is_number_for(text: str, default: object) -> bool:
+    """Tell whether the text of a variable stands for a whole number in a setting with this default."""
+    return type(default) is int and text.isascii() and text.isdecimal() and len(text) <= _DIGITS_MAX
 
 
 def format_key(key: TomlKey) -> str:
@@ -107,11 +113,15 @@ class _ConfigurationReader:
 
     def _replace_variable(self, value: Any, default: Any) -> Any:
         """Return the variable's value for "env-or-default:NAME", or None if it is empty. Other values stay."""
+        if isinstance(value, list):
+            return [new for item in value if (new := self._replace_variable(item, None)) is not None]
         if not (isinstance(value, str) and value.startswith(OPTIONAL_VARIABLE)):
             return value
         text = self.place.environment.get(value.removeprefix(OPTIONAL_VARIABLE), "")
         if isinstance(default, bool) and text in ("true", "false"):
             return text == "true"
+        if is_number_for(text, default):
+            return int(text)
         return text or None
 
     def _read_value(self, description: Setting | NestedTable, value: Any, key: TomlKey) -> Any:

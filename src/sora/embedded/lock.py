@@ -101,7 +101,9 @@ def open_lock_file(path: Path) -> IO[str]:
     with act_as_owner(path.parent):
         try:
             return open(path, "a+", encoding="ascii", opener=_open_without_link)
-        except PermissionError:
+        except PermissionError as error:
+            if not path.exists():
+                raise PermissionError(error.errno, error.strerror, str(path.parent)) from None
             # The file belongs to root, but the directory is ours: replace the file if no process holds it.
             with open(path, encoding="ascii") as former:
                 try:

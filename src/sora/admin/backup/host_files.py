@@ -17,9 +17,10 @@ from typing import Any, Final
 import attrs
 
 from sora.config.kinds import ValueOrigin
-from sora.config.load import OPTIONAL_VARIABLE
+from sora.config.load import OPTIONAL_VARIABLE, is_number_for
 from sora.config.location import HOST_FILE
 from sora.config.model import Configuration
+from sora.config.setting import NestedTable, list_settings
 from sora.core.encoding import decode_file_text
 from sora.host.setup import sender_rewriting, spam_filter
 from sora.recovery.errors import BackupFailed
@@ -223,9 +224,21 @@ def _insert_optional_variable(text: str, name: str, value: str) -> str:
     """Return a TOML document with the value of a variable in the place of "env-or-default:NAME"."""
     printable = value.encode(errors="replace").decode()
     written = value if value in ("true", "false") else json.dumps(printable, ensure_ascii=False)
+    for key, default in _list_defaults(Configuration):
+        if is_number_for(value, default):
+            text = re.sub(rf"""(\b{key}\s*=\s*)["']{OPTIONAL_VARIABLE}{name}["']""", rf"\g<1>{int(value)}", text)
     for quote in "\"'":
         text = text.replace(f"{quote}{OPTIONAL_VARIABLE}{name}{quote}", written)
     return text
+
+
+def _list_defaults(section: type) -> Iterator[tuple[str, object]]:
+    """Yield the name and the default of each setting in a section and below it."""
+    for key, (description, default) in list_settings(section).items():
+        if isinstance(description, NestedTable):
+            yield from _list_defaults(description.section)
+        else:
+            yield key, default
 
 
 def _resolve_value(value: str, config: Path) -> Path:

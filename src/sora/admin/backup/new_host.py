@@ -139,7 +139,7 @@ class NewHost:
 
     def install_files(self) -> Configuration:
         """Create the server's account, write the files, and return the configuration. Raises `OSError`."""
-        if host.has_systemd() and (UNIT_FOLDER / "sora.service").exists():
+        if host.has_systemctl() and (UNIT_FOLDER / "sora.service").exists():
             host.run_program("systemctl", "stop", "sora")
         if not host.has_account():
             host.make_account(self.configuration.embedded.state)
@@ -201,7 +201,7 @@ class NewHost:
             # It reads its secret only when it starts.
             host.start_service(sender_rewriting.PACKAGE, again=True)
         set_up_restored_host(HOST_FILE, self.domains, wants_spam_filter=bool(keys))
-        if host.has_systemd():
+        if host.has_systemctl():
             host.run_program("systemctl", "start", "--no-block", unit.BACKUP_SERVICE)
 
     def _find_root_recipient(self) -> str | None:
@@ -225,7 +225,7 @@ class NewHost:
         file = TextFile(path=UNIT_FOLDER / "sora.service", text=text)
         if file.read_present() is None and text != unit.make_package_units()[unit.SERVICE]:
             file.write_file()
-        if not host.has_systemd():
+        if not host.has_systemctl():
             print_text(f"start the server with: {' '.join(host.make_server_command(programs, HOST_FILE))}")
             return
         host.run_program("systemctl", "daemon-reload")

@@ -334,7 +334,7 @@ def _preview_host(request: RestoreRequest, *, replace: bool) -> None:
 
 
 def _restore_host(request: RestoreRequest, *, replace: bool, asks: bool) -> None:
-    from sora.host.setup.host import has_systemd
+    from sora.host.setup.host import has_systemctl
 
     if os.geteuid() != 0:
         exit_refused("only root sets up a host; --files shows what the backup has")
@@ -383,7 +383,7 @@ def _restore_host(request: RestoreRequest, *, replace: bool, asks: bool) -> None
             print_losses(result)
             # This command needs a stopped server, and without systemd quickstart needs a running one.
             step = "the command again without --replace"
-            if planned.domains and not has_systemd():
+            if planned.domains and not has_systemctl():
                 step = f"`sora-admin quickstart {planned.domains[-1]}`, not this command"
             print_note(f"the mail is restored; when the following is corrected, run {step}")
             raise

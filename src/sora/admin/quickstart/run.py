@@ -330,7 +330,7 @@ def _print_next_steps(planned: QuickstartPlan, *, whole: bool) -> None:
     if relay_host is None:
         print_text(f"Let your provider set the reverse DNS name of this host's address to {mail_site.hostname}.")
     print_text("Once the records are set, `sora-admin doctor` tests the whole service.")
-    if not (whole or host.has_systemd()) and any(file.path == mail_site.config for file in planned.files):
+    if not (whole or host.has_systemctl()) and any(file.path == mail_site.config for file in planned.files):
         print_text("systemd does not run here: restart the server yourself, so that it uses the changed configuration.")
     for line in format_advice(set_up, mail_site.config, whole=whole):
         print_text(line.expandtabs(4))
@@ -400,7 +400,7 @@ def _hand_over_backups(backups: Path | None) -> None:
 def _mark_unfinished(*, is_unfinished: bool) -> None:
     if not is_unfinished:
         UNFINISHED_FILE.unlink(missing_ok=True)
-    elif host.has_systemd():
+    elif host.has_systemctl():
         UNFINISHED_FILE.touch()
 
 
@@ -421,7 +421,7 @@ def _set_up(planned: QuickstartPlan, programs: Path, *, converts_database: bool 
     if planned.rewrites_senders:
         host.start_service(sender_rewriting.PACKAGE, again=not was_complete)
     converts_database = converts_database and not postgresql.is_converted(state)
-    if host.has_systemd():
+    if host.has_systemctl():
         if converts_database:
             print_text("the database is converted; `journalctl --follow --unit sora` shows the progress")
             # Otherwise the loop below could take the former server for the new one.
@@ -449,7 +449,7 @@ def _set_up(planned: QuickstartPlan, programs: Path, *, converts_database: bool 
         _wait_for_spam_filter()
     # Its processes then also have the certificate that may have arrived meanwhile.
     planned.postfix.restart()
-    if host.has_systemd():
+    if host.has_systemctl():
         _start_further_units(planned, makes_first_backup=is_first)
     _mark_unfinished(is_unfinished=False)
 
@@ -554,7 +554,8 @@ async def _print_pages(planned: QuickstartPlan, storage: CommandStorage, reactor
         print_text(f"webmail: https://{planned.site.hostname}/, once the web server has the settings below")
     for server in planned.configuration.list_reachable_servers(HTTP_API):
         print_text(f"admin page: {_format_url(planned, server)}dashboard")
-        if not await storage.store.api_keys.list_keys():
+        # In the container, the output of the first run goes to a log.
+        if not host.is_container_host() and not await storage.store.api_keys.list_keys():
             new_key = await make_local_caller(planned.configuration, storage, reactor)(create_api_key, name=_KEY_NAME)
             print_text(f"    with the key {new_key.key}, which is shown only now")
 

@@ -53,7 +53,7 @@ def _check_way_out(service: ExaminedService) -> Iterator[DoctorFinding]:
     if not service.rewrites_senders():
         return
     if problem := probe.find_connection_problem(LOCAL_ADDRESS, FORWARD_PORT):
-        start = "systemctl restart postsrsd" if probe.has_systemd() else "service postsrsd restart"
+        start = "systemctl restart postsrsd" if probe.has_systemctl() else "service postsrsd restart"
         yield make_error(f"postsrsd does not answer, so forwarded mail does not leave: {problem}", f"run `{start}`")
     if relay in (f"{LOCAL_ADDRESS}:25", "localhost:25"):
         text = "forwarded mail bypasses postsrsd on port 25, so it may fail SPF"

@@ -19,6 +19,7 @@ import attrs
 from cryptography import x509
 
 from sora.core.kernel_clock import lacks_time_server
+from sora.host.checks import hidden_clients
 from sora.host.setup import dkim_keys, host, root_alias, sender_rewriting, smarthost
 from sora.host.setup.certificate import is_self_made, is_valid_for
 from sora.host.setup.postfix import REPORT_SERVICE
@@ -133,15 +134,19 @@ class HostProbe:
 
     def is_container(self) -> bool:
         """Tell whether this host is a container, which has the clock of another machine."""
-        return _CONTAINER_FILE.exists()
+        return _CONTAINER_FILE.exists() or host.is_container_host()
+
+    def find_hiding_address(self) -> str | None:
+        """Return the address of the container engine if Postfix sees that in place of its clients'."""
+        return hidden_clients.find_hiding_address()
 
     def has_postfix(self) -> bool:
         """Tell whether Postfix is installed."""
         return host.has_program("postconf")
 
-    def has_systemd(self) -> bool:
-        """Tell whether systemd runs services on this host."""
-        return host.has_systemd()
+    def has_systemctl(self) -> bool:
+        """Tell whether `systemctl` controls the services of this host."""
+        return host.has_systemctl()
 
     def read_postfix_list(self, name: str) -> list[str]:
         """Return the items of a setting of Postfix. Raises `HostCommandFailed`."""
@@ -203,7 +208,7 @@ class HostProbe:
     def has_unit_failed(self, unit: str) -> bool:
         """Tell whether the last run of a systemd unit has failed."""
         try:
-            return self.has_systemd() and host.run_program("systemctl", "is-failed", unit).strip() == "failed"
+            return self.has_systemctl() and host.run_program("systemctl", "is-failed", unit).strip() == "failed"
         except host.HostCommandFailed:
             return False
 

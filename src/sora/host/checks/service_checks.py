@@ -82,7 +82,7 @@ def check_server(service: ExaminedService) -> list[DoctorFinding]:
     if service.server_problem in (DATABASE_SILENT, DATABASE_UNWRITABLE):
         step = "check that PostgreSQL runs and that its disk has space; `journalctl --unit sora` has the reason"
         return [make_error(service.server_problem, step)]
-    if not service.host.has_systemd():
+    if not service.host.has_systemctl():
         return [make_error(service.server_problem, "start the server; its log has the reason if it ends again")]
     step = "run `systemctl restart sora`; if it ends again, `journalctl --unit sora` has the reason"
     if service.config is None:
@@ -161,7 +161,7 @@ def check_ports(service: ExaminedService) -> list[DoctorFinding]:
         findings += _check_web_server(service)
     if not service.host.has_postfix():
         return findings
-    start = "systemctl restart postfix" if service.host.has_systemd() else "postfix start"
+    start = "systemctl restart postfix" if service.host.has_systemctl() else "postfix start"
     for port, text, step in (
         (SMTP_PORT, "no mail comes in", f"run `{start}`"),
         (SUBMISSION_PORT, "users cannot send", "`sora-admin quickstart DOMAIN` adds the service `submissions`"),
@@ -170,6 +170,13 @@ def check_ports(service: ExaminedService) -> list[DoctorFinding]:
         if problem is not None:
             findings.append(make_error(f"Postfix does not answer on port {port}, so {text}: {problem}", step))
             break
+    if address := service.host.find_hiding_address():
+        text = (
+            f"most mail comes from {address}, so the container engine seems to hide the clients' addresses: "
+            "SPF and blocklists cannot stop spam, and one client's wrong passwords delay everybody"
+        )
+        step = "unless this machine has sent that mail, run the engine as root on Linux, with no proxy before its ports"
+        findings.append(make_warning(text, step))
     return [*findings, *_check_milters(service)]
 
 
@@ -189,7 +196,7 @@ def _check_milters(service: ExaminedService) -> Iterator[DoctorFinding]:
     """Check whether Rspamd answers if Postfix uses it, and whether sora checks what users hand to Postfix."""
     has_spam_filter = MILTER in service.host.read_postfix_list("smtpd_milters")
     if has_spam_filter and (problem := service.host.find_connection_problem(find_local_address(""), MILTER_PORT)):
-        start = "systemctl restart rspamd" if service.host.has_systemd() else "service rspamd restart"
+        start = "systemctl restart rspamd" if service.host.has_systemctl() else "service rspamd restart"
         yield make_error(f"Rspamd does not answer, so mail is neither filtered nor signed: {problem}", f"run `{start}`")
     list_servers = service.configuration.list_started_servers
     if list_servers("dovecot_auth") and not list_servers("milter"):

@@ -69,7 +69,7 @@ def remove_domain(domain: str, in_force: Configuration, config: Path | None, roo
         return
     TextFile(path=config, text=text, keeps_access=True).write_file()
     yield f"removed {domain} from autoconfig_domains in {config}"
-    if host.has_systemd():
+    if host.has_systemctl():
         host.run_program("systemctl", "try-reload-or-restart", "sora")
     else:
         yield "reload sora, so that it orders no more certificates for the domain"

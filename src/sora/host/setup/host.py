@@ -32,6 +32,8 @@ START_FAILURE_TEXT: Final = "cannot start: "
 """The text in front of each reason for a failed start in the server's log."""
 SYSTEMD_FOLDER: Final = Path("/run/systemd/system")
 """This folder exists if systemd is running (sd_booted(3))."""
+CONTAINER_FOLDER: Final = Path("/usr/share/sora-host")
+"""This folder exists in the image of the mail host."""
 
 
 class HostCommandFailed(SoraError):
@@ -127,7 +129,7 @@ def install_packages(names: Sequence[str]) -> None:
 def start_service(name: str, *, again: bool) -> None:
     """Start a service of the host, also without systemd; `again`: restart it if it runs. Raises `HostCommandFailed`."""
     action = "restart" if again else "start"
-    if has_systemd():
+    if has_systemctl():
         run_program("systemctl", "enable", name)
         run_program("systemctl", action, name)
     else:
@@ -153,6 +155,16 @@ def is_port_used(address: str, port: int) -> bool:
 def has_systemd() -> bool:
     """Tell whether systemd runs services on this host."""
     return SYSTEMD_FOLDER.is_dir()
+
+
+def is_container_host() -> bool:
+    """Tell whether this is the mail host of `compose.yaml`."""
+    return CONTAINER_FOLDER.is_dir()
+
+
+def has_systemctl() -> bool:
+    """Tell whether `systemctl` controls the services. In the container, it passes commands on to the supervisor."""
+    return has_systemd() or is_container_host()
 
 
 def has_account() -> bool:

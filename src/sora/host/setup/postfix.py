@@ -402,7 +402,7 @@ class Postfix:
     def restart(self) -> None:
         """Check the settings, and start or restart Postfix. Raises `HostCommandFailed`."""
         host.run_program("postfix", "check")
-        if host.has_systemd():
+        if host.has_systemctl():
             host.run_program("systemctl", "enable", "postfix")
             # A reload would ignore a change of inet_interfaces.
             host.run_program("systemctl", "restart", "postfix")

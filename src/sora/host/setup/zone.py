@@ -11,7 +11,7 @@ from typing import Final
 from sora.app.hostname import find_hostname
 from sora.app.wiring.autoconfig import find_autoconfig_host, make_offer
 from sora.config.model import Configuration
-from sora.host.setup import dkim_keys
+from sora.host.setup import dkim_keys, host
 from sora.protocols.autoconfig.records import format_record, make_mail_records, make_records
 
 _SIOCGIFADDR: Final = 0x8915
@@ -31,7 +31,8 @@ def make_zone(
     for address in addresses:
         yield format_record(hostname, f"{'A' if address.version == 4 else 'AAAA'} {address}")
     if not addresses:
-        yield f"; {hostname}. needs an A record, and an AAAA record if it has IPv6, with its address from outside"
+        ipv6 = "but no AAAA record" if host.is_container_host() else "and an AAAA record if it has IPv6"
+        yield f"; {hostname}. needs an A record, {ipv6}, with its address from outside"
     if relay_host is not None:
         yield f"; mail leaves through {relay_host}: add the `include:` that its operator names to each v=spf1 record"
     yield from make_mail_records(domain, hostname, configuration.autoconfig)
@@ -44,11 +45,12 @@ def make_zone(
 
 def find_public_addresses() -> list[Address]:
     """Return the public addresses of this host; none if it is behind a router with NAT."""
-    addresses = [*_list_ipv4(), *_list_ipv6()]
+    addresses = [*list_ipv4_addresses(), *_list_ipv6()]
     return [address for address in dict.fromkeys(addresses) if address.is_global]
 
 
-def _list_ipv4() -> Iterator[Address]:
+def list_ipv4_addresses() -> Iterator[Address]:
+    """Yield the first IPv4 address of each interface."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as query_socket:
         for _, name in socket.if_nameindex():
             try:

@@ -106,7 +106,7 @@ class HealthyHost:
     def has_postfix(self) -> bool:
         return True
 
-    has_systemd = has_postfix
+    has_systemctl = has_postfix
 
     def read_postfix_list(self, name: str) -> list[str]:
         return self.postfix.get(name, [])

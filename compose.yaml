@@ -1,0 +1,47 @@
+# A whole mail host: sora, PostgreSQL, Postfix and Rspamd. docs/start/compose.md is its guide.
+# The variables come from the file .env beside this one.
+name: sora-host
+
+services:
+  mail:
+    build:
+      context: .
+      target: host
+    # Not SORA_HOSTNAME, which the engine's name server would then resolve to the container's private address.
+    hostname: sora-host
+    environment:
+      SORA_DOMAIN: ${SORA_DOMAIN:?write your mail domain into the file .env, as in SORA_DOMAIN=example.org}
+      SORA_HOSTNAME: ${SORA_HOSTNAME:?write the name of this host into the file .env, as in SORA_HOSTNAME=mail.example.org}
+      SORA_EMAIL: ${SORA_EMAIL:-postmaster}
+      SORA_QUICKSTART_OPTIONS: ${SORA_QUICKSTART_OPTIONS:-}
+    restart: unless-stopped
+    init: true
+    stop_grace_period: 2m
+    # The default is 64 MB, too little for large queries.
+    shm_size: 256mb
+    # Only IPv4: Docker would pass IPv6 on through a proxy, which hides the clients' addresses.
+    ports:
+      - "0.0.0.0:25:25"
+      - "0.0.0.0:80:80"
+      - "0.0.0.0:443:443"
+      - "0.0.0.0:465:465"
+      - "0.0.0.0:587:587"
+      - "0.0.0.0:993:993"
+      - "0.0.0.0:4190:4190"
+      - "0.0.0.0:8443:8443"
+    logging:
+      driver: json-file
+      options: {max-size: 100m}
+    volumes:
+      - settings:/etc
+      - mail:/var/lib/sora
+      - rspamd:/var/lib/rspamd
+      - queue:/var/spool/postfix
+      - ${SORA_BACKUPS:-backups}:/var/backups/sora
+
+volumes:
+  settings:
+  mail:
+  rspamd:
+  queue:
+  backups:

@@ -1,0 +1,121 @@
+"""The steps of the container's entry point: `prepare` before the supervisor runs, and `start` afterwards.
+
+Only the first start runs quickstart. A later run would bring back a removed domain, or undo the operator's changes.
+"""
+
+import os
+import secrets
+import shlex
+import subprocess
+import sys
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Final, TypeVar
+
+import attrs
+import click
+
+from sora.core.errors import Impossible, SoraError
+from sora.host.container import volumes
+from sora.host.container.image_settings import update_settings
+from sora.host.setup import answers, host, postfix_domains, sender_rewriting, spam_filter, unit
+from sora.storage.disk.root_access import write_file_safely
+
+T = TypeVar("T")
+PASSWORD_FILE: Final = Path("/etc/sora-host/first-password")
+"""The first account's password, which must not be in the container's log."""
+_ROOT: Final = Path("/")
+_IN_CONTAINER: Final = "docker compose exec mail"
+
+
+@attrs.frozen(kw_only=True)
+class HostVariables:
+    """The values of the file `.env`."""
+
+    domain: str
+    hostname: str
+    email: str
+    options: list[str]
+    """Further options of quickstart."""
+
+
+def read_variables(environment: Mapping[str, str]) -> HostVariables:
+    """Return the checked variables. Raises `Impossible` with one sentence about the first wrong one."""
+
+    def read_variable(name: str, parse: Callable[[str], T], default: str | None = None) -> T:
+        text = environment.get(name, "").strip() or default
+        if text is None:
+            raise Impossible(f"{name} is missing: set it in the file .env")
+        try:
+            return parse(text)
+        except ValueError as error:
+            raise Impossible(f"correct {name} in the file .env: {error}") from None
+
+    domain = read_variable("SORA_DOMAIN", answers.parse_domain)
+    return HostVariables(
+        domain=domain,
+        hostname=read_variable("SORA_HOSTNAME", answers.parse_domain),
+        email=read_variable("SORA_EMAIL", lambda text: answers.parse_email(text, domain), "postmaster"),
+        options=read_variable("SORA_QUICKSTART_OPTIONS", shlex.split, ""),
+    )
+
+
+def prepare_volumes() -> None:
+    """Make the volumes fit for this image, without a trace that `volumes` would take for a host."""
+    volumes.require_mounts(Path("/proc/mounts").read_text("utf-8", "replace"))
+    update_settings()
+    # A new directory of the engine's machine belongs to root.
+    host.make_folder(spam_filter.KEY_FOLDER.parent, owner=spam_filter.GROUP, group=spam_filter.GROUP, mode=0o750)
+    if not sender_rewriting.SECRET_FILE.exists():
+        host.write_secret(sender_rewriting.SECRET_FILE, f"{secrets.token_urlsafe(24)}\n", group=unit.ACCOUNT)
+
+
+def start_host() -> None:
+    """Set a new host up, start all services, and say how to go on."""
+    variables = read_variables(os.environ)
+    is_new = volumes.needs_quickstart(_ROOT)
+    if is_new:
+        _run_quickstart(variables)
+    _start_services()
+    [hostname] = host.read_postfix_list("myhostname")
+    if is_new:
+        click.echo(f"\nPut `{_IN_CONTAINER}` before each command.")
+        click.echo(f"Sign in at https://{hostname}/ as {variables.email}: `cat {PASSWORD_FILE}` prints the password.")
+    elif hostname != variables.hostname or postfix_domains.find_refused_domains([variables.email]):
+        command = f"{_IN_CONTAINER} sora-admin quickstart {variables.domain} --hostname {variables.hostname}"
+        click.echo(f"Only the first start reads the names in .env. To apply the present ones, run: {command}")
+    else:
+        click.echo(f"{hostname} has started. `{_IN_CONTAINER} sora-admin dns {variables.domain}` prints its records.")
+
+
+def _run_quickstart(variables: HostVariables) -> None:
+    unfinished = _ROOT / volumes.UNFINISHED_FILE
+    write_file_safely(unfinished, b"", 0o600)
+    if not PASSWORD_FILE.exists():
+        write_file_safely(PASSWORD_FILE, f"{secrets.token_urlsafe(18)}\n".encode(), 0o600)
+    command = ["sora-admin", "quickstart", variables.domain, "--yes", "--password-stdin"]
+    command += [f"--hostname={variables.hostname}", f"--email={variables.email}", *variables.options]
+    if subprocess.run(command, input=PASSWORD_FILE.read_bytes(), check=False).returncode:  # noqa: S603  no shell
+        raise Impossible("quickstart has failed for the reason above, and the next start runs it again")
+    unfinished.unlink()
+
+
+def _start_services() -> None:
+    """Start those that do not run. The container stays if one fails, so that the operator can correct its settings."""
+    # A host whose queue was lost goes on with an empty one.
+    host.make_folder(Path(volumes.MOUNT_POINTS["queue"], "sora"), owner=unit.ACCOUNT, group="postfix", mode=0o2750)
+    for name in ("redis-server", "rspamd", "postsrsd", "sora", "postfix", unit.BACKUP_TIMER, unit.DOCTOR_TIMER):
+        if name == "postfix":
+            # Mail would pass unfiltered and unsigned.
+            host.wait_until(spam_filter.is_running, spam_filter.START_TIME_MAX)
+        try:
+            host.run_program("systemctl", "start", name)
+        except host.HostCommandFailed as error:
+            click.echo(str(error), err=True)
+
+
+if __name__ == "__main__":
+    try:
+        {"prepare": prepare_volumes, "start": start_host}[sys.argv[1]]()
+    except (SoraError, OSError) as failure:
+        sys.exit(f"sora: {failure}")

@@ -1,0 +1,55 @@
+"""Tells from its volumes whether a container is a new mail host, an existing one, or only a part of one.
+
+A new database is made only if no volume shows an earlier host. An empty one would refuse that host's mail for good.
+"""
+
+from pathlib import Path
+from typing import Final
+
+from sora.core.errors import Impossible
+
+MOUNT_POINTS: Final = {
+    "settings": "/etc",
+    "mail": "/var/lib/sora",
+    "rspamd": "/var/lib/rspamd",
+    "queue": "/var/spool/postfix",
+    "backups": "/var/backups/sora",
+}
+UNFINISHED_FILE: Final = "etc/sora-host/unfinished"
+"""This file exists from the first start until quickstart has succeeded."""
+_TRACES: Final = {
+    "settings": ("sora.toml",),
+    "mail": ("postgres", "objects", "tls"),
+    "rspamd": ("dkim/*.key",),
+    "queue": ("sora",),
+    "backups": ("objects/*",),
+}
+"""Patterns of the entries that only a used volume has."""
+
+
+def require_mounts(mount_table: str) -> None:
+    """Raise `Impossible` if a volume is missing in the text of `/proc/mounts`."""
+    mounted = {line.split()[1] for line in mount_table.splitlines()}
+    for name, path in MOUNT_POINTS.items():
+        if path not in mounted:
+            raise Impossible(f"{path} would be lost with this container: mount the volume `{name}` there")
+
+
+def needs_quickstart(root: Path) -> bool:
+    """Tell whether the volumes below `root` are those of a new host. Raises `Impossible` if a needed one is empty."""
+    used = [
+        name
+        for name, path in MOUNT_POINTS.items()
+        if any(any((root / path.lstrip("/")).glob(pattern)) for pattern in _TRACES[name])
+    ]
+    # Backups without a database are those of another host, also after an interrupted first start.
+    if not used or ((root / UNFINISHED_FILE).exists() and ("mail" in used or "backups" not in used)):
+        return True
+    signs_mail = any(root.glob("etc/sora/dkim/*.txt"))
+    for name in ("mail", "settings", *(("rspamd",) if signs_mail else ())):
+        if name not in used:
+            raise Impossible(
+                f"the volume `{name}` is empty, but `{used[0]}` belongs to an existing host: "
+                "mount the right volume, or restore the host as docs/start/compose.md says"
+            )
+    return False

@@ -1,0 +1,313 @@
+# The machines on which the guides for containers are tested, and what must hold after their blocks.
+# The engine's machine is 192.0.2.1. All other names lead to 192.0.2.2, in the network namespace "outside".
+
+export CONTAINERS_CONF=$ENGINE/containers.conf CONTAINERS_STORAGE_CONF=$ENGINE/storage.conf
+export DOCKER_HOST=unix:///run/podman.sock COMPOSE_PROGRESS=plain
+HERE=$CHECKOUT/tests/documentation
+HOST_IMAGE=docker.io/library/sora-host-mail
+CONTAINER=sora-host-mail-1
+PASSWORD='a long password'
+trap 'echo "failed in ${FUNCNAME[*]}: $BASH_COMMAND" >&2' ERR
+
+wait_for() {
+    for _ in $(seq 90); do "$@" > /dev/null 2>&1 && return; sleep 2; done
+    "$@"
+}
+
+# expect_failure TEXT COMMAND...
+expect_failure() {
+    local printed
+    if printed=$("${@:2}" 2>&1); then echo "no failure: $printed"; return 1; fi
+    grep -F -- "$1" <<< "$printed" || { echo "$printed"; return 1; }
+}
+
+# ---------------------------------------------------------------- the engine
+
+configure_engine() {
+    [ ! -d /var/lib/containers ] || mount -t tmpfs tmpfs /var/lib/containers
+    printf '[storage]\ndriver = "overlay"\ngraphroot = "%s/storage"\nrunroot = "%s/run"\n' "$ENGINE" "$ENGINE" \
+        > "$CONTAINERS_STORAGE_CONF"
+    cat > "$CONTAINERS_CONF" <<END
+[containers]
+default_ulimits = ["nofile=$(ulimit -Hn):$(ulimit -Hn)", "nproc=4096:4096"]
+# Those that both Docker and Podman give.
+default_capabilities = ["CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "NET_BIND_SERVICE", "SETFCAP", "SETGID", "SETPCAP", "SETUID"]
+[engine]
+runtime = "runc"
+cgroup_manager = "cgroupfs"
+events_logger = "file"
+[network]
+network_backend = "netavark"
+network_config_dir = "$ENGINE/networks"
+END
+}
+
+make_base_image() {
+    local base=$ENGINE/base
+    debootstrap --variant=minbase --include=ca-certificates trixie "$base"
+    printf '#!/bin/sh\nexit 101\n' | install /dev/stdin "$base/usr/sbin/policy-rc.d"
+    # A mirror of packages may have a certificate that only this host trusts.
+    cp /etc/ssl/certs/ca-certificates.crt "$base/etc/host-certificates.crt"
+    printf '[global]\ncert=/etc/host-certificates.crt\n' > "$base/etc/pip.conf"
+    echo 'APT::Keep-Downloaded-Packages "false"; Dir::Cache::pkgcache ""; Dir::Cache::srcpkgcache "";' \
+        > "$base/etc/apt/apt.conf.d/no-cache"
+    rm -r "$base"/var/cache/apt/archives/*.deb "$base"/var/lib/apt/lists/*
+    tar -C "$base" -c . | podman import --change 'ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin' - debian:13
+    podman tag debian:13 debian:13-slim
+    rm -r "$base"
+}
+
+build_image() {
+    podman build --format docker --isolation chroot --network host --pull-never "$@"
+}
+
+build_images() {
+    configure_engine
+    podman image exists debian:13-slim || make_base_image
+    build_image --target host --tag sora-host .
+    build_image --tag docker.io/library/sora .
+    build_image --tag docker.io/library/postgres:18 --file "$HERE/postgres.Dockerfile" "$HERE"
+}
+
+# The images are built already.
+make() {
+    [ "$*" = image ]
+}
+
+docker() {
+    case "$*" in
+        'compose build '*)
+            printf 'FROM sora-host\nRUN echo "# newer" | tee -a %s\n' \
+                "$(echo /usr/share/sora-host/etc/{rspamd/rspamd.conf,postfix/main.cf})" |
+                build_image --tag $HOST_IMAGE --file - /srv/clone ;;
+        'compose '*) timeout --foreground 900 docker-compose "${@:2}" ;;
+        # Docker adds neither writable folders nor an account.
+        'run '*) podman run --pull=never --read-only-tmpfs=false --passwd=false "${@:2}" ;;
+        *) podman "$@" ;;
+    esac
+}
+
+# Podman leaves that to systemd.
+run_health_checks() {
+    while sleep 5; do
+        podman ps --quiet --filter health=starting | xargs --no-run-if-empty --max-args=1 podman healthcheck run || true
+    done
+}
+
+remove_containers() {
+    podman rm --all --force --time 0
+    podman volume rm --all
+    podman network prune --force
+}
+
+print_logs() {
+    for name in $(podman ps --all --quiet); do podman logs --tail 40 "$name" || true; done
+}
+
+print_sizes() {
+    local name pid
+    for name in $(podman ps --format '{{.Names}}'); do
+        echo -n "         $name: image $(($(podman inspect --format '{{.Size}}' "$(podman inspect --format '{{.Image}}' "$name")") / 1000000)) MB, "
+        for pid in $(podman top "$name" hpid | tail -n +2); do grep -s ^Pss: "/proc/$pid/smaps_rollup" || true; done |
+            awk '{ sum += $2 } END { printf "memory %d MiB (PSS)\n", sum / 1024 }'
+    done
+}
+
+# ---------------------------------------------------------------- the machines
+
+OUTSIDE=(nsenter --net=/run/netns/outside)
+
+# start_daemon NAME COMMAND...
+start_daemon() {
+    setsid "${@:2}" > "/srv/$1.log" 2>&1 < /dev/null &
+    echo $! > "/srv/$1.pid"
+}
+
+set_up_machines() {
+    grep -q catatonit /proc/1/cmdline || { echo 'this is only for the namespaces of containers.py'; exit 1; }
+    configure_engine
+    mount -t tmpfs -o mode=755 tmpfs /srv
+    echo 'nameserver 192.0.2.2' > /srv/resolv.conf
+    mount -t tmpfs -o mode=755 tmpfs /run
+    # It may be a link to a file below /run.
+    [ -e /etc/resolv.conf ] || install -D /dev/null "$(realpath --canonicalize-missing /etc/resolv.conf)"
+    mount --bind /srv/resolv.conf /etc/resolv.conf
+    mount -t tmpfs tmpfs "$ENGINE/run"
+    ip netns add outside
+    ip link add uplink type veth peer name uplink netns outside
+    printf '%s\n' 'link set lo up' 'link set uplink up' 'address add 192.0.2.1/24 dev uplink' | ip -batch -
+    printf '%s\n' 'link set lo up' 'link set uplink up' 'address add 192.0.2.2/24 dev uplink' | ip -n outside -batch -
+    start_internet
+    install -D -m 644 -t /srv/clone/etc "$CHECKOUT"/etc/compose.{yaml,toml}
+    cp "$CHECKOUT/compose.yaml" /srv/clone
+    cat > /srv/clone/compose.override.yaml <<END
+services:
+  mail:
+    environment:
+      SORA_QUICKSTART_OPTIONS: --acme-directory-url https://acme.example.net/dir --acme-ca-file /srv/others.pem
+    volumes: ["/srv/others.pem:/srv/others.pem:ro", "/srv/others.pem:/etc/ssl/certs/ca-certificates.crt:ro"]
+END
+    remove_containers
+    podman tag sora-host $HOST_IMAGE
+    start_daemon engine podman system service --time 0 $DOCKER_HOST
+    start_daemon health bash -c run_health_checks
+    wait_for test -S /run/podman.sock
+}
+
+# Starts a name server, a certificate authority, the mail server of example.com, and a smarthost.
+start_internet() {
+    openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=others -keyout /srv/others.key -out /srv/others.pem \
+        -addext subjectAltName=DNS:acme.example.net,DNS:smtp.example.net
+    publish_records < /dev/null
+    echo '{"pebble": {"listenAddress": ":443", "managementListenAddress": ":15000", "httpPort": 80, "tlsPort": 443,
+        "certificate": "/srv/others.pem", "privateKey": "/srv/others.key"}}' > /srv/pebble.json
+    start_daemon authority "${OUTSIDE[@]}" env PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 pebble -config /srv/pebble.json
+    wait_for curl --fail --cacert /srv/others.pem --output /srv/root.pem https://acme.example.net:15000/roots/0
+    cat /srv/root.pem >> /srv/others.pem
+    install -d -o nobody /srv/page
+    start_daemon sink "${OUTSIDE[@]}" smtp-sink -u nobody -d /srv/page/direct. 192.0.2.2:25 10
+    start_daemon smarthost "${OUTSIDE[@]}" python3 "$HERE/smarthost.py" "$PASSWORD" 192.0.2.2
+}
+
+# Serves the MX and TXT records of its input.
+publish_records() {
+    sed -En 's/" "/","/g; s/^(\S+)\. .* IN TXT /txt-record=\1,/p; s/^(\S+)\. .* IN MX 10 (.*)\./mx-host=\1,\2/p' > /srv/records
+    if [ -e /srv/dns.pid ]; then kill "$(cat /srv/dns.pid)"; wait_for test ! -d "/proc/$(cat /srv/dns.pid)"; fi
+    start_daemon dns "${OUTSIDE[@]}" dnsmasq --no-daemon --no-resolv --no-hosts --conf-file=/srv/records --local=/#/ \
+        --host-record=mail.example.org,autoconfig.example.org,autodiscover.example.org,192.0.2.1 \
+        --host-record=other.example.net,acme.example.net,smtp.example.net,192.0.2.2 \
+        --mx-host=example.com,other.example.net '--txt-record=example.com,v=spf1 mx -all'
+    wait_for getent hosts mail.example.org
+}
+
+in_host() {
+    podman exec --interactive $CONTAINER "$@"
+}
+
+use_mail() {
+    MAIL_HOST=mail.example.org "${OUTSIDE[@]}" python3 "$HERE/host_mail.py" "$@"
+}
+
+# ---------------------------------------------------------------- the mail host
+
+# expect_signed_mail direct|smarthost
+expect_signed_mail() {
+    wait_for sh -c "grep -q ^Hello /srv/page/$1.*"
+    cat /srv/page/"$1".* | dkimverify
+    rm /srv/page/"$1".*
+}
+
+# try_mail EARLIER_MESSAGES direct|smarthost
+try_mail() {
+    use_mail receive /srv "$1"
+    use_mail expect $(($1 + 1))
+    use_mail send
+    expect_signed_mail "$2"
+    use_mail relay
+    # As through an engine's proxy: from the gateway's address, and from loopback.
+    relay_from_gateway
+    in_host python3 - relay < "$HERE/host_mail.py"
+}
+
+relay_from_gateway() {
+    MAIL_HOST=$(in_host hostname --ip-address) python3 "$HERE/host_mail.py" relay
+}
+
+try_wrong_variables() {
+    expect_failure 'SORA_DOMAIN=example.org' env SORA_HOSTNAME=mail.example.org docker-compose up
+    expect_failure 'correct SORA_HOSTNAME' env SORA_DOMAIN=example.org SORA_HOSTNAME=mail docker-compose run --rm mail
+}
+
+try_new_host() {
+    local password
+    password=$(in_host cat /etc/sora-host/first-password)
+    podman logs $CONTAINER > /srv/first.log 2>&1
+    if grep -F -e "$password" -e 'with the key' /srv/first.log; then return 1; fi
+    publish_records < /srv/first.log
+    wait_for "${OUTSIDE[@]}" curl --fail --cacert /srv/root.pem https://mail.example.org/
+    "${OUTSIDE[@]}" curl --cacert /srv/root.pem --user "postmaster@example.org:$password" imaps://mail.example.org/
+    echo "$PASSWORD" | in_host sora-admin accounts create --email ann@example.org --password-stdin
+    try_mail 0 direct
+    wait_for in_host grep done /etc/sora-host/last-backup
+    in_host systemctl reload postfix
+    in_host sora-admin doctor > /srv/doctor.log || { cat /srv/doctor.log; return 1; }
+    if grep 'seems to hide' /srv/doctor.log; then return 1; fi
+    for _ in $(seq 8); do relay_from_gateway; done
+    in_host sora-admin doctor ports | grep 'seems to hide'
+    for service in postsrsd postfix sora; do
+        in_host systemctl stop $service
+        expect_failure unhealthy podman healthcheck run $CONTAINER
+        in_host systemctl start $service
+    done
+    wait_for podman healthcheck run $CONTAINER
+}
+
+# Kills the container while a message is in Postfix's queue, and replaces it.
+try_changed_host() {
+    in_host postconf -e defer_transports=smtp
+    in_host systemctl reload postfix
+    use_mail send
+    in_host postconf -X defer_transports
+    in_host sed -i '1i # changed' /etc/sora.toml
+    expect_failure 'Another container' docker compose run --rm mail true
+    podman rm --force --time 0 $CONTAINER
+    expect_failure '`mail` is empty' docker compose run --rm --volume /srv/empty:/var/lib/sora mail
+    docker compose up --wait
+    in_host postqueue -f
+    expect_signed_mail smarthost
+    try_mail 1 smarthost
+}
+
+expect_changes() {
+    in_host grep '^# changed' /etc/sora.toml
+    in_host postconf virtual_mailbox_domains | grep 'example.org, example.net'
+}
+
+try_upgraded_host() {
+    in_host grep '^# newer' /etc/rspamd/rspamd.conf
+    expect_changes
+    try_mail 2 smarthost
+    in_host systemctl start sora-backup
+}
+
+lose_volumes() {
+    docker compose down --volumes
+    expect_failure '`backups` belongs to an existing host' env SORA_BACKUPS=/srv/sora-backups docker-compose run --rm mail
+    docker compose down --volumes
+}
+
+try_restored_host() {
+    expect_changes
+    try_mail 3 smarthost
+    in_host systemctl start sora-backup
+}
+
+# ---------------------------------------------------------------- the store alone
+
+deliver_to_store() {
+    python3 -c "
+import smtplib
+smtplib.LMTP('127.0.0.1', 24).sendmail('bob@example.com', 'ann@example.org', 'Subject: numbered 0\r\n\r\nHello\r\n')"
+}
+
+try_store() {
+    wait_for podman exec sora sora-admin health
+    echo "$PASSWORD" | podman exec --interactive sora sora-admin accounts update --email ann@example.org --password-stdin
+    deliver_to_store
+    use_mail expect 1
+    curl --insecure 'https://mail.example.org/mail/config-v1.1.xml?emailaddress=ann@example.org' | grep '<port>993<'
+    echo short | expect_failure 12 podman exec --interactive sora sora-admin accounts create --email bob@example.org --password-stdin
+    mkdir /srv/of-root
+    expect_failure chown docker run --rm --volume /srv/of-root:/var/lib/sora sora
+}
+
+# Follows the head of etc/compose.yaml, and leaves only its backups.
+lose_store_of_compose() {
+    local compose=(docker compose --file etc/compose.yaml)
+    eval "$(sed -n '/accounts create/d; s/^#   //p' etc/compose.yaml)"
+    echo "$PASSWORD" | podman exec --interactive sora-sora-1 sora-admin accounts create --email ann@example.org --password-stdin
+    deliver_to_store
+    podman exec sora-sora-1 sora-admin backup
+    "${compose[@]}" down
+    podman volume rm sora_state sora_database sora_sockets
+}
