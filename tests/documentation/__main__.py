@@ -18,6 +18,7 @@ from tests.documentation.pages import (
     CLEAN_DEBIAN,
     GUIDES,
     IN_CONTAINERS,
+    ON_MACHINES,
     CodeBlock,
     has_shape,
     list_blocks,
@@ -30,6 +31,8 @@ from tests.support.programs import BIN, CHECKOUT, environment
 SCENES: Final = Path(__file__).with_name("scenes.sh")
 TIME_MAX: Final = 300.0
 """Seconds for one block."""
+OTHER_NOTES: Final = {"not run", CLEAN_DEBIAN, IN_CONTAINERS, ON_MACHINES}
+"""The notes of blocks that do not run on this host."""
 
 
 class BlockFailed(Exception):
@@ -57,11 +60,7 @@ def run_checked(script: str, folder: Path, answers: Sequence[str] | None = None,
 
 def run_page(page: Path, folder: Path, *, may_write: bool) -> bool:
     """Run the blocks of a page on a fresh host, and tell whether all work as the page says."""
-    blocks = [
-        block
-        for block in list_blocks(page.read_text())
-        if not {"not run", CLEAN_DEBIAN, IN_CONTAINERS} & block.notes.keys()
-    ]
+    blocks = [block for block in list_blocks(page.read_text()) if not OTHER_NOTES & block.notes.keys()]
     if not any(block.language == "sh" for block in blocks):
         return True
     changed: list[tuple[CodeBlock, str]] = []

@@ -23,7 +23,6 @@ _ENVIRONMENT: Final = (
     # A mirror of packages may have a certificate that only this host trusts.
     f"PIP_CERT={_CERTIFICATES}",
 )
-_MACHINE: Final = f"sora-{os.getpid()}"
 _SHELL: Final = ("bash", "-o", "pipefail", "-ec")
 
 
@@ -33,8 +32,10 @@ class CleanDebian:
     def __init__(self, root: Path, source: str, *, is_bootable: bool = True) -> None:
         """`source` is the code name of a release, or a folder that debootstrap has filled."""
         self.root = root
+        self._name = f"sora-{os.getpid()}-{root.name}"
         self._container: subprocess.Popen[bytes] | None = None
-        self._systemd = ""
+        self.pid = ""
+        """The process of its systemd."""
         if Path(source).is_absolute():
             _run("cp", "-a", source, str(root))
         else:
@@ -44,14 +45,14 @@ class CleanDebian:
             # Packages must not start their services, because the network is that of the host.
             (root / "usr/sbin/policy-rc.d").write_text("#!/bin/sh\nexit 101\n")
             (root / "usr/sbin/policy-rc.d").chmod(0o755)
-            (root / "etc/hosts").write_text(f"{Path('/etc/hosts').read_text()}\n127.0.1.1 {_MACHINE}\n")
+            (root / "etc/hosts").write_text(f"{Path('/etc/hosts').read_text()}\n127.0.1.1 {self._name}\n")
         shutil.copyfile("/etc/ssl/certs/ca-certificates.crt", root / _CERTIFICATES.lstrip("/"))
         (root / "etc/dpkg/dpkg.cfg.d/without-sync").write_text("force-unsafe-io\n")
         (root / "etc/hostname").write_text("mail.example.org\n")
 
     @property
     def _nspawn(self) -> list[str]:
-        machine = f"--machine={_MACHINE}"
+        machine = f"--machine={self._name}"
         return ["systemd-nspawn", "--quiet", f"--directory={self.root}", machine, "--register=no", "--keep-unit"]
 
     def check_nspawn(self) -> None:
@@ -70,9 +71,13 @@ class CleanDebian:
         """Run a script as root while the system is not booted, and return its output. Raises `ProgramFailed`."""
         return _run(*self.make_command(script))
 
-    def run(self, script: str, answers: Sequence[str] | None = None) -> str:
-        """Run a script as root in the booted system, and return its output. Raises `ProgramFailed`."""
-        return _run("nsenter", "--target", self._systemd, "--all", *_ENVIRONMENT, *_SHELL, script, answers=answers)
+    def run(self, script: str, answers: Sequence[str] | None = None, *, downloads: bool = False) -> str:
+        """Run a script as root in the booted system, and return its output. Raises `ProgramFailed`.
+
+        `downloads`: the script has the network, but the services that it starts do not.
+        """
+        spaces = ["--mount", "--uts", "--ipc", "--pid", "--cgroup"] if downloads else ["--all"]
+        return _run("nsenter", "--target", self.pid, *spaces, *_ENVIRONMENT, *_SHELL, script, answers=answers)
 
     def boot(self) -> None:
         """Start systemd in a network of its own, and wait until it has started the services."""
@@ -81,13 +86,13 @@ class CleanDebian:
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
-            preexec_fn=die_with_parent,  # noqa: PLW1509  calls nothing that takes a lock
+            preexec_fn=self._prepare_boot,  # noqa: PLW1509  calls nothing that takes a lock
         )
         children = Path(f"/proc/{self._container.pid}/task/{self._container.pid}/children")
         deadline = time.monotonic() + BOOT_TIME_MAX
         while True:
             try:
-                self._systemd = (children.read_text().split() or ["0"])[-1]
+                self.pid = (children.read_text().split() or ["0"])[-1]
                 self.run("systemctl is-active --quiet multi-user.target")
             except ProgramFailed:
                 if time.monotonic() > deadline:
@@ -96,12 +101,28 @@ class CleanDebian:
             else:
                 return
 
+    def _list_control_groups(self) -> list[Path]:
+        """Return groups below ours for this system. Two systemds in one group would end each other's services."""
+        ours = dict(line.split(":", 2)[1:] for line in Path("/proc/self/cgroup").read_text().splitlines())
+        mounts = (("", ""), ("unified", ""), ("systemd", "name=systemd"))
+        groups = [Path(f"/sys/fs/cgroup/{mount}{ours[name]}") for mount, name in mounts if name in ours]
+        return [group / self._name for group in groups if (group / "cgroup.procs").exists()]
+
+    def _prepare_boot(self) -> None:
+        die_with_parent()
+        for group in self._list_control_groups():
+            group.mkdir(exist_ok=True)
+            (group / "cgroup.procs").write_text("0")
+
     def shut_down(self) -> None:
         """Shut the booted system down in order."""
         if self._container is not None:
             self._container.terminate()
             self._container.wait(BOOT_TIME_MAX)
             self._container = None
+            for group in self._list_control_groups():
+                for folder, _, _ in os.walk(group, topdown=False):
+                    Path(folder).rmdir()
 
 
 def _run(*command: str, answers: Sequence[str] | None = None) -> str:

@@ -16,6 +16,8 @@ CLEAN_DEBIAN: Final = "on a clean Debian"
 """The note of blocks that `readme.py` and `upgrade.py` run."""
 IN_CONTAINERS: Final = "in containers"
 """The note of blocks that `containers.py` runs."""
+ON_MACHINES: Final = "on"
+"""The note of blocks that `machines.py` runs."""
 
 _BLOCK: Final = re.compile(
     r"^(?P<notes>(?: *<!-- .* -->\n)*)(?P<indent> *)```(?P<language>\w*)\n(?P<text>(?:.*\n)*?)(?P=indent)```\n",

@@ -18,7 +18,8 @@ from typing import Final
 
 from tests.documentation.clean_debian import NEEDED_PROGRAMS, CleanDebian
 from tests.documentation.host_mail import PASSWORD
-from tests.documentation.pages import CLEAN_DEBIAN, CodeBlock, has_shape, list_blocks, write_outputs
+from tests.documentation.machines import follow_guides
+from tests.documentation.pages import CLEAN_DEBIAN, ON_MACHINES, CodeBlock, has_shape, list_blocks, write_outputs
 from tests.support.programs import CHECKOUT, ProgramFailed
 
 MAIL: Final = "python3 /root/sora/tests/documentation/host_mail.py"
@@ -161,7 +162,7 @@ def move_host(host: CleanDebian) -> None:
             run_step(host, "the new host is empty", EMPTY_HOST)
             run_step(host, MOVE_PAGE.name, block.text, answers=block.answers)
             break
-        if block.language == "sh" and "not run" not in block.notes:
+        if block.language == "sh" and ON_MACHINES not in block.notes:
             host.run(block.text)
     run_step(host, "the move has lost no mail", f"{MAIL} expect $(cat /root/count)")
 
@@ -186,6 +187,8 @@ def main(source: str, *, may_write: bool) -> None:
                 run_step(host, title, script)
             restore_host(host, may_write=may_write)
             move_host(host)
+            host.shut_down()
+            follow_guides(Path(folder), source, next(host.root.glob("root/sora/dist/sora_*.deb")))
         except ProgramFailed as error:
             sys.exit(f"FAILS    {error}")
         finally:

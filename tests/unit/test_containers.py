@@ -9,11 +9,13 @@ from typing import Any, Final
 import yaml
 from twisted.trial import unittest
 
+from sora.admin.backup.host_files import HostFiles
 from sora.config.load import SecretRequirement, parse_configuration
 from sora.config.model import Configuration
 from sora.config.outgoing import RelaySection
 from sora.core.errors import ConfigurationInvalid
 from sora.core.listening import TcpAddress
+from sora.host.container.volumes import MOUNT_POINTS
 from tests.support.needs import require
 from tests.support.programs import environment
 
@@ -69,6 +71,18 @@ class ComposeTests(unittest.SynchronousTestCase):
             command, input=text, cwd=COMPOSE.parent, env=environment(), capture_output=True, text=True, check=False
         )
         self.assertEqual(done.returncode, 0, done.stderr)
+
+
+class MailHostTests(unittest.SynchronousTestCase):
+    def test_mail_host_has_all_its_volumes_and_no_privileges(self) -> None:
+        [service] = yaml.safe_load((ETC.parent / "compose.yaml").read_text())["services"].values()
+        self.assertEqual({one.rpartition(":")[2] for one in service["volumes"]}, set(MOUNT_POINTS.values()))
+        self.assertEqual({"privileged", "cap_add"} & set(service), set())
+
+    def test_plain_build_gives_the_store_alone(self) -> None:
+        self.assertEqual(
+            re.findall(r"(?m)^FROM .*", (ETC.parent / "Dockerfile").read_text())[-1], "FROM system AS store"
+        )
 
 
 class KubernetesTests(unittest.SynchronousTestCase):
@@ -147,6 +161,15 @@ class ImageTests(unittest.SynchronousTestCase):
                 ("smtp", ("smtp.example.net:465",), "true", "secret"),
             )
             self.assertEqual((relay.smtp_tls, relay.smtp_use_starttls), (True, False))
+
+    def test_number_and_list_item_come_from_variables_and_survive_a_restore_of_the_files(self) -> None:
+        variables = {"SORA_PASSWORD_MIN_LENGTH": "12", "SORA_IMAP_URL": "imaps://mail.example.org"}
+        for path in (ETC / "container.toml", ETC / "compose.toml"):
+            [restored] = HostFiles(path, {path: path.read_bytes()}, variables).relocate_files().values()
+            for settings in (read(path.read_text(), variables), read(restored.decode())):
+                self.assertEqual(settings.auth.password_min_length, 12)
+                self.assertEqual([service.port for service in settings.autoconfig.services], [993])
+        self.assertEqual((self.configuration.auth.password_min_length, self.configuration.backup.place), (1, None))
 
     def test_wrong_value_of_a_relay_variable_is_refused_with_its_setting(self) -> None:
         with self.assertRaisesRegex(ConfigurationInvalid, r"relay\.smtp_tls: must be true or false"):

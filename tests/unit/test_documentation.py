@@ -22,6 +22,7 @@ from sora.protocols.imap import states
 from sora.servers.imap.table import COMMANDS
 from sora.servers.user_api.table import OPERATIONS as USER_OPERATIONS
 from sora.sieve.compile import EXTENSIONS
+from tests.documentation import machines
 from tests.documentation.example_files import NEW_FILES
 from tests.documentation.pages import CLEAN_DEBIAN, GUIDES, has_shape, list_blocks
 
@@ -247,6 +248,15 @@ class DocumentationTests(unittest.SynchronousTestCase):
         self.assertGreater(len(outputs), 50)
         self.assertEqual([name for name, block in outputs if "not run" in block.notes], [])
         self.assertEqual([name for name, block in outputs if block.output and not block.output.text.strip()], [])
+
+    def test_only_blocks_that_need_the_internet_are_not_run(self) -> None:
+        for page in GUIDES:
+            for block in list_blocks(page.read_text()):
+                self.assertRegex(block.notes.get("not run", "needs the internet"), "^needs the internet", page.name)
+
+    def test_every_guide_with_blocks_for_machines_is_followed(self) -> None:
+        pages = {page.stem for page in GUIDES if "<!-- on: " in page.read_text()}
+        self.assertEqual(pages, set(machines.PAGES))
 
     def test_pages_that_programs_and_alerts_name_exist(self) -> None:
         files = [*(ROOT / "src/sora").rglob("*.py"), *(ROOT / "debian").glob("sora.*"), *(ROOT / "etc").rglob("*.*ml")]

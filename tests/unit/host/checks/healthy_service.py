@@ -68,6 +68,7 @@ class HealthyHost:
         """What differs in the certificate that Postfix shows."""
         self.uncertified_names: set[str] = set()
         self.is_contained = False
+        self.hiding_address: str | None = None
         self.free = 50 * GIB
         self.synchronized = True
         self.queue: list[WaitingMail] = []
@@ -102,6 +103,9 @@ class HealthyHost:
 
     def is_container(self) -> bool:
         return self.is_contained
+
+    def find_hiding_address(self) -> str | None:
+        return self.hiding_address
 
     def has_postfix(self) -> bool:
         return True

@@ -51,6 +51,10 @@ class HostTests(DoctorTestCase):
         self.host.closed_ports = {25, 465}
         self.assert_next_step("systemctl restart postfix", about="port 25")
 
+    def test_doctor_warns_that_the_container_engine_hides_clients(self) -> None:
+        self.host.hiding_address = "172.18.0.1"
+        self.assert_next_step("run the engine as root", about="172.18.0.1")
+
     def test_doctor_reports_a_closed_submission_port(self) -> None:
         self.host.closed_ports = {465}
         self.assert_next_step("sora-admin quickstart", about="users cannot send")
