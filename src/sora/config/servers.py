@@ -21,6 +21,7 @@ from sora.config.kinds import (
     PATH,
     SECRET,
     SIZE,
+    SWITCH,
     TEXT,
     WEB_ORIGIN,
     Network,
@@ -73,7 +74,7 @@ class ServerSection:
 
     name: str = ""
     type: str = setting(choice(*TYPES), "", "The type of the server. Default: the name of the table.", example="imap")
-    start: bool = setting(BOOLEAN, True, "Start the server. With false, its settings are kept for later.")
+    start: bool = setting(SWITCH, True, "Start the server. With false, its settings are kept for later.")
     optional: bool = setting(
         BOOLEAN, False, "Do not start the server if its port is below 1024 and sora lacks the privilege to open it."
     )
