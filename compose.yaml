@@ -19,16 +19,16 @@ services:
     stop_grace_period: 2m
     # The default is 64 MB, too little for large queries.
     shm_size: 256mb
-    # Only IPv4: Docker would pass IPv6 on through a proxy, which hides the clients' addresses.
+    # Give the host no AAAA record: Docker passes IPv6 on through a proxy, which hides the addresses of clients.
     ports:
-      - "0.0.0.0:25:25"
-      - "0.0.0.0:80:80"
-      - "0.0.0.0:443:443"
-      - "0.0.0.0:465:465"
-      - "0.0.0.0:587:587"
-      - "0.0.0.0:993:993"
-      - "0.0.0.0:4190:4190"
-      - "0.0.0.0:8443:8443"
+      - "25:25"
+      - "80:80"
+      - "443:443"
+      - "465:465"
+      - "587:587"
+      - "993:993"
+      - "4190:4190"
+      - "8443:8443"
     logging:
       driver: json-file
       options: {max-size: 100m}

@@ -6,7 +6,7 @@ chmod 755 /usr/local/bin/*
 install --directory --mode=700 /var/log/sora-host /etc/sora-host /etc/sora-host/doctor
 ln -s /etc/sora-host/doctor /var/lib/sora-doctor
 
-postconf -e 'maillog_file = /dev/stdout' 'myhostname = localhost' 'myorigin = $myhostname' \
+postconf -e 'maillog_file = /var/log/sora-host/postfix.log' 'myhostname = localhost' 'myorigin = $myhostname' \
     'mydestination = $myhostname, localhost' 'mynetworks = 127.0.0.0/8' 'inet_protocols = ipv4'
 postconf -F '*/*/chroot = n'
 # An engine may give strangers any address of its own, so port 25 relays for no address at all.

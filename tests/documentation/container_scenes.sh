@@ -80,6 +80,12 @@ docker() {
             printf 'FROM sora-host\nRUN echo "# newer" | tee -a %s\n' \
                 "$(echo /usr/share/sora-host/etc/{rspamd/rspamd.conf,postfix/main.cf})" |
                 build_image --tag $HOST_IMAGE --file - /srv/clone ;;
+        # With --rm, Podman 4.3 tells Compose no exit code.
+        'compose run --rm '*)
+            local status=0
+            timeout --foreground 900 docker-compose run --name once "${@:4}" || status=$?
+            podman rm --force once > /dev/null 2>&1
+            return $status ;;
         'compose '*) timeout --foreground 900 docker-compose "${@:2}" ;;
         # Docker adds neither writable folders nor an account.
         'run '*) podman run --pull=never --read-only-tmpfs=false --passwd=false "${@:2}" ;;
@@ -89,7 +95,7 @@ docker() {
 
 # Podman leaves that to systemd.
 run_health_checks() {
-    while sleep 5; do
+    while sleep 8; do
         podman ps --quiet --filter health=starting | xargs --no-run-if-empty --max-args=1 podman healthcheck run || true
     done
 }
@@ -215,7 +221,7 @@ relay_from_gateway() {
 
 try_wrong_variables() {
     expect_failure 'SORA_DOMAIN=example.org' env SORA_HOSTNAME=mail.example.org docker-compose up
-    expect_failure 'correct SORA_HOSTNAME' env SORA_DOMAIN=example.org SORA_HOSTNAME=mail docker-compose run --rm mail
+    SORA_DOMAIN=example.org SORA_HOSTNAME=mail expect_failure 'correct SORA_HOSTNAME' docker compose run --rm mail
 }
 
 try_new_host() {
@@ -251,6 +257,7 @@ try_changed_host() {
     in_host sed -i '1i # changed' /etc/sora.toml
     expect_failure 'Another container' docker compose run --rm mail true
     podman rm --force --time 0 $CONTAINER
+    mkdir /srv/empty
     expect_failure '`mail` is empty' docker compose run --rm --volume /srv/empty:/var/lib/sora mail
     docker compose up --wait
     in_host postqueue -f
@@ -272,7 +279,7 @@ try_upgraded_host() {
 
 lose_volumes() {
     docker compose down --volumes
-    expect_failure '`backups` belongs to an existing host' env SORA_BACKUPS=/srv/sora-backups docker-compose run --rm mail
+    SORA_BACKUPS=/srv/sora-backups expect_failure '`backups` belongs to an existing host' docker compose run --rm mail
     docker compose down --volumes
 }
 

@@ -96,6 +96,8 @@ def _run_quickstart(variables: HostVariables) -> None:
     command = ["sora-admin", "quickstart", variables.domain, "--yes", "--password-stdin"]
     command += [f"--hostname={variables.hostname}", f"--email={variables.email}", *variables.options]
     if subprocess.run(command, input=PASSWORD_FILE.read_bytes(), check=False).returncode:  # noqa: S603  no shell
+        # The container ends, so nobody could ask for its logs.
+        click.echo(host.run_program("journalctl", "--grep", f"{host.START_FAILURE_TEXT}|fatal:"), nl=False)
         raise Impossible("quickstart has failed for the reason above, and the next start runs it again")
     unfinished.unlink()
 
