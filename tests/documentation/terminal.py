@@ -51,7 +51,7 @@ def run_with_answers(
             if readable:
                 shown += user.read(4096)
                 # A question for a password discards what was typed before it.
-                if untyped and shown.endswith(b": "):
+                if untyped and shown.endswith((b": ", b"':")):
                     user.write(f"{untyped.pop(0)}\n".encode())
                 elif re.search(rb"(?:\]|[Pp]assword): \Z", shown):
                     # Ctrl-D ends a question that was not expected.
