@@ -46,7 +46,6 @@ COPY etc/host/supervisord.conf /etc/supervisor/supervisord.conf
 COPY etc/host/prepare-image.sh /usr/share/sora-host/
 RUN sh /usr/share/sora-host/prepare-image.sh
 ENV LANG=C.UTF-8
-EXPOSE 25 80 443 465 587 993 4190 8443
 HEALTHCHECK --interval=30s --timeout=30s --start-period=10m --retries=3 CMD ["check-health"]
 ENTRYPOINT ["sora-host"]
 

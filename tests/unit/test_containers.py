@@ -165,7 +165,7 @@ class ImageTests(unittest.SynchronousTestCase):
     def test_number_and_list_item_come_from_variables_and_survive_a_restore_of_the_files(self) -> None:
         variables = {"SORA_PASSWORD_MIN_LENGTH": "12", "SORA_IMAP_URL": "imaps://mail.example.org"}
         for path in (ETC / "container.toml", ETC / "compose.toml"):
-            [restored] = HostFiles(path, {path: path.read_bytes()}, variables).relocate_files().values()
+            restored = HostFiles(path, {path: path.read_bytes()}, variables).relocate_files()[Path("/etc/sora.toml")]
             for settings in (read(path.read_text(), variables), read(restored.decode())):
                 self.assertEqual(settings.auth.password_min_length, 12)
                 self.assertEqual([service.port for service in settings.autoconfig.services], [993])

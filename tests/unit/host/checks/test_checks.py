@@ -53,7 +53,7 @@ class HostTests(DoctorTestCase):
 
     def test_doctor_warns_that_the_container_engine_hides_clients(self) -> None:
         self.host.hiding_address = "172.18.0.1"
-        self.assert_next_step("run the engine as root", about="172.18.0.1")
+        self.assert_next_step("run the engine as root", about="172.18.0.1", severity=RemarkSeverity.WARNING)
 
     def test_doctor_reports_a_closed_submission_port(self) -> None:
         self.host.closed_ports = {465}
