@@ -170,9 +170,9 @@ def check_ports(service: ExaminedService) -> list[DoctorFinding]:
         if problem is not None:
             findings.append(make_error(f"Postfix does not answer on port {port}, so {text}: {problem}", step))
             break
-    if address := service.host.find_hiding_address():
+    if gateway := service.host.find_hiding_address():
         text = (
-            f"most mail comes from {address}, so the container engine seems to hide the clients' addresses: "
+            f"most mail comes from {gateway}, so the container engine seems to hide the clients' addresses: "
             "SPF and blocklists cannot stop spam, and one client's wrong passwords delay everybody"
         )
         step = "unless this machine has sent that mail, run the engine as root on Linux, with no proxy before its ports"
