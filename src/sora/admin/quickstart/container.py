@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 import attrs
-import click
 
+from sora.admin.terminal import print_text
 from sora.core.errors import Impossible, SoraError
 from sora.host.container import volumes
 from sora.host.container.image_settings import update_settings
@@ -79,13 +79,13 @@ def start_host() -> None:
     _start_services()
     [hostname] = host.read_postfix_list("myhostname")
     if is_new:
-        click.echo(f"\nPut `{_IN_CONTAINER}` before each command.")
-        click.echo(f"Sign in at https://{hostname}/ as {variables.email}: `cat {PASSWORD_FILE}` prints the password.")
+        print_text(f"\nPut `{_IN_CONTAINER}` before each command.")
+        print_text(f"Sign in at https://{hostname}/ as {variables.email}: `cat {PASSWORD_FILE}` prints the password.")
     elif hostname != variables.hostname or postfix_domains.find_refused_domains([variables.email]):
         command = f"{_IN_CONTAINER} sora-admin quickstart {variables.domain} --hostname {variables.hostname}"
-        click.echo(f"Only the first start reads the names in .env. To apply the present ones, run: {command}")
+        print_text(f"Only the first start reads the names in .env. To apply the present ones, run: {command}")
     else:
-        click.echo(f"{hostname} has started. `{_IN_CONTAINER} sora-admin dns {variables.domain}` prints its records.")
+        print_text(f"{hostname} has started. `{_IN_CONTAINER} sora-admin dns {variables.domain}` prints its records.")
 
 
 def _run_quickstart(variables: HostVariables) -> None:
@@ -97,7 +97,7 @@ def _run_quickstart(variables: HostVariables) -> None:
     command += [f"--hostname={variables.hostname}", f"--email={variables.email}", *variables.options]
     if subprocess.run(command, input=PASSWORD_FILE.read_bytes(), check=False).returncode:  # noqa: S603  no shell
         # The container ends, so nobody could ask for its logs.
-        click.echo(host.run_program("journalctl", "--grep", f"{host.START_FAILURE_TEXT}|fatal:"), nl=False)
+        print_text(host.run_program("journalctl", "--grep", f"{host.START_FAILURE_TEXT}|fatal:").rstrip())
         raise Impossible("quickstart has failed for the reason above, and the next start runs it again")
     unfinished.unlink()
 
@@ -113,7 +113,7 @@ def _start_services() -> None:
         try:
             host.run_program("systemctl", "start", name)
         except host.HostCommandFailed as error:
-            click.echo(str(error), err=True)
+            print_text(str(error), err=True)
 
 
 if __name__ == "__main__":

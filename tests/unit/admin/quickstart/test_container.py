@@ -2,8 +2,8 @@
 
 from twisted.trial import unittest
 
+from sora.admin.quickstart.container import read_variables
 from sora.core.errors import Impossible
-from sora.host.container.start import read_variables
 
 NAMES = {"SORA_DOMAIN": "Example.org\r", "SORA_HOSTNAME": "mail.example.org"}
 
