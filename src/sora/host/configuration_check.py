@@ -32,6 +32,11 @@ WIDE_PREFIXES: Final = {4: 16, 6: 48}
 """The longest prefix, by IP version, at which a trusted network causes a warning: it contains more than proxies."""
 
 
+def is_expiry_near(time_left: timedelta, lifetime: timedelta) -> bool:
+    """Tell whether a certificate should have been renewed by now."""
+    return time_left < min(EXPIRY_WARNING, lifetime / 6)
+
+
 class RemarkSeverity(Enum):
     """The severity of a remark."""
 
@@ -140,7 +145,7 @@ def _check_pair(
     time_left = certificate.not_valid_after_utc - datetime.now(UTC)
     if time_left < timedelta(0):
         yield _make_error(where, f"{cert_file} expired on {certificate.not_valid_after_utc:%Y-%m-%d}")
-    elif time_left < min(EXPIRY_WARNING, (certificate.not_valid_after_utc - certificate.not_valid_before_utc) / 6):
+    elif is_expiry_near(time_left, certificate.not_valid_after_utc - certificate.not_valid_before_utc):
         yield _make_warning(where, f"{cert_file} expires on {certificate.not_valid_after_utc:%Y-%m-%d}")
     if certificate.not_valid_before_utc > datetime.now(UTC):
         yield _make_error(where, f"{cert_file} is not valid before {certificate.not_valid_before_utc:%Y-%m-%d}")

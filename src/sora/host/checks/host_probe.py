@@ -45,6 +45,7 @@ class ServedCertificate:
     names: str
     """The host names in it."""
     is_for_host: bool
+    starts_at: datetime
     ends_at: datetime
     is_self_made: bool
     distrust: str = ""
@@ -114,6 +115,7 @@ class HostProbe:
         return ServedCertificate(
             names=", ".join(sorted(pair.hostnames)) or "no host",
             is_for_host=is_valid_for(pair, hostname),
+            starts_at=certificate.not_valid_before_utc,
             ends_at=certificate.not_valid_after_utc,
             is_self_made=is_self_made(pair),
             distrust=distrust,

@@ -26,7 +26,7 @@ from sora.host.checks.examined_service import (
     skip_check,
 )
 from sora.host.checks.host_probe import ServedCertificate, find_local_address
-from sora.host.configuration_check import EXPIRY_WARNING, RemarkSeverity, check_configuration
+from sora.host.configuration_check import RemarkSeverity, check_configuration, is_expiry_near
 from sora.host.setup.configuration import WEB_PORT
 from sora.host.setup.host import HostCommandFailed
 from sora.host.setup.self_test import TrialFailed
@@ -275,7 +275,7 @@ def _check_certificate(service: ExaminedService, certificate: ServedCertificate,
         if service.configuration.active_letsencrypt is not None:
             step = "choose an authority that clients trust: `directory_url` in [tls.letsencrypt]"
         return make_error(text, step)
-    if time_left < EXPIRY_WARNING:
+    if is_expiry_near(time_left, certificate.ends_at - certificate.starts_at):
         return make_warning(f"the certificate {where} expires on {certificate.ends_at:%Y-%m-%d}", step)
     return None
 

@@ -61,6 +61,7 @@ class HealthyHost:
         self.certificate: dict[str, Any] = {
             "names": HOST,
             "is_for_host": True,
+            "starts_at": now - timedelta(days=30),
             "ends_at": now + timedelta(days=60),
             "is_self_made": False,
         }

@@ -119,6 +119,15 @@ class CertificateTests(DoctorTestCase):
         self.host.certificate["ends_at"] = self.now + timedelta(days=5)
         self.assert_next_step("certbot renew", about="expires on", severity=WARNING)
 
+    def test_doctor_warns_about_a_certificate_for_six_days_only_on_its_last_day(self) -> None:
+        self.host.certificate |= {"starts_at": self.now - timedelta(days=4), "ends_at": self.now + timedelta(days=2)}
+        self.assertEqual(self.examine(*CHECKS), [])
+        self.host.certificate |= {
+            "starts_at": self.now - timedelta(days=5.5),
+            "ends_at": self.now + timedelta(days=0.5),
+        }
+        self.assert_next_step("certbot renew", about="expires on", severity=WARNING)
+
     def test_doctor_reports_a_certificate_issued_for_another_host(self) -> None:
         self.host.certificate |= {"names": "old.example.org", "is_for_host": False}
         self.assert_next_step(f"get one for {HOST}", about="is for old.example.org")
