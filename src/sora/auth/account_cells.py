@@ -47,10 +47,14 @@ _STATE_WORDS: Final = {
 }
 """For each column, the words for an active account and for a suspended one."""
 
-_NO_LIMIT: Final = frozenset({"", "none", "unlimited", "no limit", "-", "--", "-1"})
+_NO_LIMIT: Final = frozenset({"", "none", "unlimited", "no limit", "-", "--", "-1", "-1.0", "-1,0"})
 _FRACTIONAL_SIZE: Final = re.compile(r"(\d+)[.,](\d{1,2})\s*([kmgt](?:i?b)?)", re.I)
 """After three digits, the mark could also separate thousands."""
-_SPREADSHEET_NUMBER: Final = re.compile(r"\d+[.,]0|\d([.,]\d+)?E\+[01]?\d", re.I)
+_GROUPED_NUMBER: Final = re.compile(
+    r"[1-9]\d{0,2}(?P<mark>[.,'’\s])(?:\d{2,3}(?P=mark)){0,6}\d{3}(?![\dEe]|(?P=mark)\d)"
+)
+_WHOLE_DECIMALS: Final = re.compile(r"(?<=\A[01])[.,]0{1,2}\Z")
+_SPREADSHEET_NUMBER: Final = re.compile(r"\d+[.,]00?|\d([.,]\d+)?E\+[01]?\d", re.I)
 
 
 def _get_text(cells: Mapping[str, str], field: str) -> str:
@@ -138,7 +142,7 @@ def _check_password(text: str) -> None:
 def is_disabled(cells: Mapping[str, str]) -> bool:
     """Tell whether any column says that the person may not sign in."""
     for field, (active, suspended) in _STATE_WORDS.items():
-        word = _get_text(cells, field).lower()
+        word = _WHOLE_DECIMALS.sub("", _get_text(cells, field).lower())
         if word in suspended:
             return True
         if field in cells and word not in active:
@@ -166,6 +170,7 @@ def read_quota(cells: Mapping[str, str], unit: str) -> int | None:
         return None
     if text[-1].isdigit():
         text += unit
+    text = _join_digit_groups(text)
     if (parts := _FRACTIONAL_SIZE.fullmatch(text)) is not None:
         size = int(Decimal(f"{parts[1]}.{parts[2]}") * parse_size(f"1{parts[3]}"))
     elif _SPREADSHEET_NUMBER.fullmatch(text):
@@ -176,3 +181,13 @@ def read_quota(cells: Mapping[str, str], unit: str) -> int | None:
         advice = f"write a unit, such as {text}mb" if text.isdigit() else f"the least is {QUOTA_MIN}"
         raise ValueError(f"its quota is {size} bytes; {advice}")
     return size or None
+
+
+def _join_digit_groups(text: str) -> str:
+    """Return a size without the marks between its thousands. In `1.024 MB`, the mark could also begin a fraction."""
+    if (number := _GROUPED_NUMBER.match(text)) is None:
+        return text
+    mark, rest = number["mark"], text[number.end() :]
+    if mark in ".," and number[0].count(mark) == 1 and re.match(r"\s*[kmgt]", rest, re.I):
+        raise ValueError(f"its quota {text[:100]!r} may have thousands or a fraction; write it without the {mark!r}")
+    return number[0].replace(mark, "") + rest

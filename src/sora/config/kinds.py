@@ -349,12 +349,13 @@ def empty_as_none(kind: SettingKind) -> SettingKind:
 
 
 def choice(*words: str) -> SettingKind:
-    """Return the kind of one of several words."""
+    """Return the kind of one of several words, in upper or lower case."""
 
     def read_value(value: Any, _: ValueOrigin) -> str:
-        if value not in words:
-            raise _make_complaint(value, "one of " + ", ".join(words))
-        return str(value)
+        for word in words:
+            if isinstance(value, str) and value.strip().lower() == word.lower():
+                return word
+        raise _make_complaint(value, "one of " + ", ".join(filter(None, words)) + ", or empty" * ("" in words))
 
     return SettingKind("one of " + ", ".join(f"`{word}`" for word in words), read_value)
 

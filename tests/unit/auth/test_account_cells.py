@@ -49,8 +49,16 @@ class ExportTests(SynchronousTestCase):
                 self.assertEqual(read_rows(content), read_export(service))
 
     def test_quota_may_have_the_number_formats_of_spreadsheets(self) -> None:
-        for text in ("1,024E+11", "102400000000.0"):
+        for text in (
+            "1,024E+11",
+            "102400000000.0",
+            "102,400,000,000.00",
+            *(mark.join(("102", "400", "000", "000")) for mark in ",. '\u202f"),
+        ):
             self.assertEqual(read_row("quota", text).quota, 102_400_000_000)
+
+    def test_status_may_be_a_number_with_decimals(self) -> None:
+        self.assertEqual([read_row("active", text).suspended for text in ("0.0", "1,00")], [True, False])
 
     def test_heading_gives_the_unit_of_a_quota_without_one(self) -> None:
         for heading, text in (
@@ -94,7 +102,7 @@ class ExportTests(SynchronousTestCase):
             ("password", "{CRAM-MD5}" + DIGEST, "cannot be used"),
             ("password", "!$1$salt$" + "a" * 22, "cannot be used"),
             ("active", "", "can be 1 or 0"),
-            ("quota", "1,024 MB", "not a size"),
+            ("quota", "1,024 MB", "thousands or a fraction"),
             ("userPrincipalName", "ann_example.org#EXT#@firm.onmicrosoft.com", "guest"),
             ("name", "n" * 201, "more than 200"),
         ):

@@ -202,6 +202,11 @@ class MistakesTests(unittest.SynchronousTestCase):
         self.assertIn("needs both cert_file and key_file", other)
         self.assertIn("must be one of off, optional, required", list_complaints(imap + 'tls_verify = "yes"\n')[0])
 
+    def test_word_of_a_choice_may_have_capitals(self) -> None:
+        text = '[relay]\ntype = "SMTP"\nsmtp_host = "relay.example.org"\n'
+        self.assertEqual(parse_configuration(text, None, {}).relay.type, "smtp")
+        self.assertIn("must be one of smtp, http, or empty", list_complaints(text.replace("SMTP", "mail"))[0])
+
     def test_invalid_letsencrypt_settings_are_refused(self) -> None:
         text = '[tls]\nprovider = "letsencrypt"\n[tls.letsencrypt]\n{}\n'
         for settings, wrong in (
