@@ -106,3 +106,11 @@ def make_decompressor(packed: IO[bytes], start: bytes) -> Callable[[int], bytes]
     if start.startswith(b"\x04\x22\x4d\x18"):
         return _StreamDecompressor(packed, import_library("lz4.frame").LZ4FrameDecompressor).read
     return None
+
+
+def make_lzma_decompressor(packed: IO[bytes]) -> Callable[[int], bytes]:
+    """Return a function that reads a decompressed LZMA member of a ZIP archive. Raises `lzma.LZMAError`."""
+    # A version and a length precede the five octets of properties. With an unknown size, these begin an .lzma file.
+    stream = lzma.LZMADecompressor(lzma.FORMAT_ALONE, memlimit=XZ_MEMORY_MAX)
+    stream.decompress(packed.read(9)[4:] + b"\xff" * 8)
+    return _StreamDecompressor(packed, lambda: stream).read

@@ -1,9 +1,11 @@
 """Reads the files of ZIP and TAR archives. Paths that would lead out of the archive are shortened."""
 
+import copy
 import stat
 import tarfile
 import tempfile
 import zipfile
+import zlib
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from shutil import copyfileobj
@@ -11,8 +13,8 @@ from typing import IO, Final, Self
 
 import attrs
 
-from sora.migration.decompression import BUFFER_SIZE
-from sora.migration.mail_files.streams import READ_ERRORS
+from sora.migration.decompression import BUFFER_SIZE, make_decompressor, make_lzma_decompressor
+from sora.migration.mail_files.streams import READ_ERRORS, make_buffered
 
 ZIP_START: Final = b"PK\x03\x04"
 _NAME_MAX: Final = 1_048_576
@@ -21,6 +23,7 @@ _DESCRIPTION_TYPES: Final = (
     *(tarfile.GNUTYPE_LONGNAME, tarfile.GNUTYPE_LONGLINK),
     *(tarfile.XHDTYPE, tarfile.XGLTYPE, tarfile.SOLARIS_XHDTYPE),
 )
+_ZIP_ZSTANDARD: Final = 93
 _UTF8_FLAG: Final = 0x800
 """The ZIP flag for file names in UTF-8."""
 
@@ -64,12 +67,41 @@ def iterate_zip(file: IO[bytes]) -> Iterator[ArchiveMember]:
                     yield ArchiveMember(split_path(name), changed, "it is a link, and links are not followed")
                     continue
                 try:
-                    content = archive.open(info)
+                    content = _open_zip_member(archive, info)
                 except READ_ERRORS as error:
                     yield ArchiveMember(split_path(name), changed, str(error))
                     continue
                 with content:
                     yield ArchiveMember(split_path(name), changed, content)
+
+
+def _open_zip_member(archive: zipfile.ZipFile, info: zipfile.ZipInfo) -> IO[bytes]:
+    """Open a member. The library would decompress any method except Deflate without a limit, so that is done here."""
+    if info.compress_type in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED):
+        return archive.open(info)
+    if info.compress_type not in (zipfile.ZIP_BZIP2, zipfile.ZIP_LZMA, _ZIP_ZSTANDARD):
+        raise zipfile.BadZipFile("its compression is not supported: unpack the archive first")
+    stored = copy.copy(info)
+    stored.compress_type, stored.file_size = zipfile.ZIP_STORED, info.compress_size
+    # The checksum is that of the decompressed octets.
+    del stored.CRC
+    packed = make_buffered(archive.open(stored).read)
+    read = (
+        make_lzma_decompressor(packed)
+        if info.compress_type == zipfile.ZIP_LZMA
+        else make_decompressor(packed, packed.peek(8))
+    )
+    left, checksum = info.file_size, 0
+
+    def read_piece(size: int) -> bytes:
+        nonlocal left, checksum
+        piece = read(min(size, left))[:left] if left and read else b""
+        left, checksum = left - len(piece), zlib.crc32(piece, checksum)
+        if not (piece and left) and (left or checksum != info.CRC):
+            raise zipfile.BadZipFile("it is damaged")
+        return piece
+
+    return make_buffered(read_piece)
 
 
 def _decode_zip_name(info: zipfile.ZipInfo) -> str:

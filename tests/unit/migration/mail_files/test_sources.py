@@ -6,6 +6,7 @@ import io
 import lzma
 import os
 import tarfile
+import tracemalloc
 import zipfile
 from collections.abc import Callable
 from pathlib import Path
@@ -299,3 +300,32 @@ class GuardTests(SourcesCase):
             os.lchown(link, 65_534, 65_534)
             with self.assertRaisesRegex(PathUnreadable, "another user can change"):
                 self.read(link / "post")
+
+
+class ZipCompressionTests(SourcesCase):
+    """The methods for which the library has no limit."""
+
+    METHODS = (zipfile.ZIP_BZIP2, zipfile.ZIP_LZMA)
+
+    def pack(self, method: int, data: bytes) -> Path:
+        with zipfile.ZipFile(self.folder / "mail.zip", "w", method) as archive:
+            archive.writestr("Work", data)
+        return self.folder / "mail.zip"
+
+    def test_member_is_read_and_its_checksum_is_compared(self) -> None:
+        for method in self.METHODS:
+            path = self.pack(method, MBOX)
+            self.assertEqual(self.read(), (["Work"], []))
+            data = path.read_bytes()
+            path.write_bytes(data.replace(data[14:18], b"1234"))
+            self.assertEqual(self.read(), ([], ["it cannot be read any further: it is damaged"]))
+
+    @long_test
+    def test_member_is_not_decompressed_beyond_the_limit(self) -> None:
+        self.addCleanup(tracemalloc.stop)
+        for method in self.METHODS:
+            self.pack(method, MBOX + b"x" * 30_000_000)
+            tracemalloc.start()
+            self.assertIn("--unpacked-max", self.read()[1][-1])
+            self.assertLess(tracemalloc.get_traced_memory()[1], 15_000_000)
+            tracemalloc.stop()
