@@ -30,6 +30,7 @@ from tests.contract.descriptions import DescriptionsContract
 from tests.contract.domains import AliasDomainsContract, DomainLinksContract
 from tests.contract.feed import FeedContract
 from tests.contract.forwards import ForwardsContract
+from tests.contract.import_progress import ImportProgressContract
 from tests.contract.mail import message, new_message
 from tests.contract.mailbox_events import MailboxEventsContract
 from tests.contract.mailboxes import MailboxesContract
@@ -297,6 +298,10 @@ class PostgresDefaultQuotasTests(BlockingStoreSetup, DefaultQuotasContract, unit
 
 class PostgresSharingTests(BlockingStoreSetup, SharingContract, unittest.TestCase):
     """Rights in mailboxes in PostgreSQL."""
+
+
+class PostgresImportProgressTests(BlockingStoreSetup, ImportProgressContract, unittest.TestCase):
+    """The progress of imports in PostgreSQL."""
 
 
 class PostgresAnnotationsTests(BlockingStoreSetup, AnnotationsContract, unittest.TestCase):

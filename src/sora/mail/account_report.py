@@ -1,9 +1,15 @@
 """The report on one account that imports, exports and rebuilds print."""
 
 import os
+from collections.abc import Sequence
 from pathlib import Path
+from typing import Final
 
 import attrs
+
+from sora.mail.import_balance import ImportBalance
+
+_PLACES_SHOWN: Final = 20
 
 
 @attrs.define
@@ -29,6 +35,26 @@ class AccountReport:
     """The things that could not be copied, with the reasons."""
     remarks: list[str] = attrs.Factory(list)
     """Differences between the source and the copy."""
+    balance: ImportBalance | None = None
+    """Only imports have one."""
+
+    def open_balance(self) -> ImportBalance:
+        """Return the balance, which the first call begins."""
+        if self.balance is None:
+            self.balance = ImportBalance()
+        return self.balance
+
+    def close_balance(self) -> None:
+        """Draw the verdict. Except in a dry run, whatever is missing is a problem, even if no reason is known."""
+        if self.balance is not None:
+            self.balance.draw_verdict(has_problems=bool(self.problems))
+            if (missing := self.balance.describe_missing()) and not (self.problems or self.balance.is_dry_run):
+                self.add_problem(self.path, f"{missing} were not copied: repeat the command")
+
+    def add_doubt(self, where: str, reason: str) -> None:
+        """Add a reason why the source may have more than it shows."""
+        self.open_balance().may_hide_mail = True
+        self.add_remark(where, reason)
 
     def add_problem(self, where: str, reason: str) -> None:
         """Add something that could not be copied."""
@@ -37,6 +63,12 @@ class AccountReport:
     def add_remark(self, where: str, text: str) -> None:
         """Add a difference between the source and the copy."""
         self.remarks.append(f"{format_path(where)}: {text}")
+
+
+def format_places(places: Sequence[str]) -> str:
+    """Return the first of many names, and the number of the others."""
+    more = f" and {len(places) - _PLACES_SHOWN:,} more" if len(places) > _PLACES_SHOWN else ""
+    return ", ".join(places[:_PLACES_SHOWN]) + more
 
 
 def format_path(path: str | Path) -> str:

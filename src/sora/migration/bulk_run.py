@@ -106,6 +106,7 @@ class BulkRun:
             if getattr(error, "temporary", False):
                 raise
             report.add_problem(report.path, str(error))
+        report.close_balance()
         self.progress.clear_line()
         return report
 

@@ -42,6 +42,7 @@ class Gmail:
         self.mailboxes = {**MAILBOXES, **{name: (name, r"\HasNoChildren") for name in labels}}
         self.mails: list[Mail] = []
         self.asked: list[str] = []
+        self.downloads: list[Mail] = []
         self.modseq = 1_000
         self._uids: dict[str, list[Mail]] = {name: [] for name in self.mailboxes}
         outer = self
@@ -111,6 +112,8 @@ class Gmail:
                 out.write(b'* %b (\\HasChildren \\Noselect) "/" "[Gmail]"\r\n' % verb.encode())
                 for name, (_, attributes) in self.mailboxes.items():
                     out.write(f'* {verb} ({attributes}) "/" "{name}"\r\n'.encode())
+            elif verb == "NAMESPACE":
+                out.write(b'* NAMESPACE (("" "/")) NIL NIL\r\n')
             elif verb == "EXAMINE":
                 selected = command.partition(" ")[2].strip('"')
                 out.write(self._examined(selected).encode())
@@ -149,6 +152,8 @@ class Gmail:
             if "X-GM-LABELS" in items:
                 own = self.mailboxes[name][0]
                 parts.append(f"X-GM-LABELS ({' '.join(map(_label, sorted(mail.labels - {own or ''})))})")
+            self.downloads += [mail] if "BODY" in items else []
+            parts += [f"X-GM-MSGID {id(mail)}"] if "X-GM-MSGID" in items else []
             parts.append(f"UID {uid}")
             parts += [f"RFC822.SIZE {len(mail.raw)}"] if "RFC822.SIZE" in items else []
             parts += ['INTERNALDATE "02-Jan-2024 10:00:00 +0000"'] if "INTERNALDATE" in items else []

@@ -15,7 +15,7 @@ from sora.mail.reading.body_reader import CachedBodyReader
 from sora.migration.maildir.export_account import export_maildir
 from sora.migration.maildir.export_mailbox import ExportOptions
 from sora.migration.maildir.import_account import import_maildir
-from sora.migration.maildir.import_mailbox import ImportOptions
+from sora.migration.maildir.import_options import ImportOptions
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.model import MailboxRow
 from tests.integration.admin.admin_case import USER, AdminCase

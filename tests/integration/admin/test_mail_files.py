@@ -78,7 +78,7 @@ class FilesTests(AdminCase):
             archive.writestr("Takeout/archive_browser.html", "x")
         (self.mail / "broken.zip").write_bytes(b"PK\x03\x04 and nothing else")
         report = await self.run_import(dry_run=True)
-        self.assertEqual((report.messages, await self.read_flags()), (4, {}))
+        self.assertEqual((report.messages, await self.read_flags()), (5, {}))
         report = await self.run_import()
         self.assertEqual((report.messages, len(report.problems)), (5, 1))
         self.assertEqual(

@@ -22,7 +22,7 @@ from sora.mail.account_report import AccountReport
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.migration.maildir.dovecot import Dovecot, DovecotMailLocation
 from sora.migration.maildir.folder_names import FolderLayout
-from sora.migration.maildir.import_mailbox import ImportOptions
+from sora.migration.maildir.import_options import ImportOptions
 from sora.migration.maildir.move_directions import MoveToDovecot, MoveTools
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.contacts import FIRST_BOOK, CardContent

@@ -13,8 +13,10 @@ from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
 from sora.mail.account_report import AccountReport
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.mail.storing import batches
-from sora.migration.pull.pull_account import PullOptions, pull_accounts
-from sora.migration.pull.remote import RemoteAccount
+from sora.mail.storing.importing import IMPORT_ACTOR
+from sora.migration.pull.pull_account import pull_accounts
+from sora.migration.pull.pull_context import PullOptions
+from sora.migration.pull.remote_session import RemoteAccount
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.model import FetchWant, FlagChange
 from tests.integration.admin.gmail_server import TOKEN, Gmail
@@ -145,7 +147,7 @@ class PullTests(PullCase):
     async def test_repeated_import_from_an_imap_server_adds_no_duplicates_even_without_saved_progress(self) -> None:
         await in_thread(self.fill)
         await self.run_pull()
-        self.sql("DELETE FROM annotations")
+        self.sql("DELETE FROM import_progress")
         report = await self.run_pull()
         self.assertEqual((report.messages, report.known), (0, 9))
 
@@ -236,7 +238,24 @@ class GmailPullTests(PullCase):
         expected |= {"INBOX": {"archived"}, "Archive": {"both", "hidden"}}
         del expected["Work/To do"]
         self.assertEqual(await self.subjects(), expected)
+        self.assertCountEqual(gmail.downloads, gmail.mails)
+        self.assertEqual(report.open_balance().verdict, "Nothing exists only at the source, except any filter scripts.")
+        self.assertTrue([command for command in gmail.asked if "CHANGEDSINCE" in command])
         # Nothing has changed, so mailboxes are opened but no UID command is sent.
         gmail.asked.clear()
         self.assertEqual((await self.pull()).messages, 0)
         self.assertFalse([command for command in gmail.asked if command.startswith("UID")])
+
+    @long_test
+    async def test_message_that_was_deleted_here_does_not_return_when_gmail_archives_it(self) -> None:
+        mail = self.gmail.add(message("read"), "\\Inbox")
+        await self.pull()
+        await self.store.messages.remove((await self.store.mailboxes.find(self.bob, "INBOX")).id, [1], IMPORT_ACTOR)
+        mail.labels.clear()
+        self.gmail.changed()
+        self.assertEqual(((await self.pull()).problems, await self.subjects()), ([], {}))
+
+    @long_test
+    async def test_gmail_without_its_mailbox_of_all_mail_may_hide_mail(self) -> None:
+        del self.gmail.mailboxes["[Gmail]/All Mail"]
+        self.assertTrue((await self.pull()).open_balance().may_hide_mail)

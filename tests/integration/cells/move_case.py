@@ -39,6 +39,7 @@ INSERT INTO quotas (account_id) VALUES ({account});
 INSERT INTO vacations VALUES ({account}, true, NULL, NULL, 'Grüße', 'away', 7);
 INSERT INTO remembered VALUES ({account}, 'new', now() + '1 day'), ({account}, 'old', 'epoch');
 INSERT INTO annotations VALUES (NULL, {account}, '/private/a', 'x'), ({inbox}, NULL, '/shared/a', '\\x00ff');
+INSERT INTO import_progress VALUES ({account}, 'a', 0, 'x'), ({account}, 'a', 99, 'y'), ({account}, 'b', 0, 'z');
 INSERT INTO linked_accounts VALUES ({account});
 INSERT INTO thread_links VALUES ({account}, -9223372036854775808, 1), ({account}, 9223372036854775807, 1);
 INSERT INTO linked_mailboxes VALUES ({inbox}, 1, 1);

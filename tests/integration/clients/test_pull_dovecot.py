@@ -15,8 +15,9 @@ from sora.config.secret import Secret
 from sora.core.flags import FLAGGED, SEEN
 from sora.mail.account_report import AccountReport
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
-from sora.migration.pull.pull_account import PullOptions, pull_accounts
-from sora.migration.pull.remote import RemoteAccount
+from sora.migration.pull.pull_account import pull_accounts
+from sora.migration.pull.pull_context import PullOptions
+from sora.migration.pull.remote_session import RemoteAccount
 from sora.storage.disk.object_store import DirectoryObjectStore
 from tests.integration.admin.maildir_case import OpenStores
 from tests.integration.clients.dovecot_server import PASSWORD, SERVICES, start

@@ -16,7 +16,8 @@ from sora.aio import Reactor
 from sora.app.command_storage import CommandStorage
 from sora.config.host_resources import count_usable_processors
 from sora.config.model import Configuration
-from sora.mail.account_report import AccountReport
+from sora.mail.account_report import AccountReport, format_places
+from sora.mail.import_balance import ImportBalance
 from sora.migration.bulk_run import THREAD_COUNT, BulkRun
 from sora.migration.reading_processes import ReadingProcesses
 from sora.storage.disk.file_threads import FileThreads
@@ -83,7 +84,26 @@ def print_report(report: AccountReport, *, as_json: bool, dry_run: bool = False)
         print_text(f"{report.account}: {text}", err=True)
     for text in report.remarks:
         print_text(f"{report.account}: note: {text}", err=True)
-    print_text(f"{report.account}: {summarize_report(report, dry_run=dry_run)}")
+    lines = [] if report.balance is None else format_balance(report.balance)
+    dry_run = dry_run or (report.balance is not None and report.balance.is_dry_run)
+    for line in (summarize_report(report, dry_run=dry_run), *lines):
+        print_text(f"{report.account}: {line}")
+
+
+def format_balance(balance: ImportBalance) -> list[str]:
+    """Return the lines that show a balance. The last one is its verdict."""
+    lines = [
+        f"{name}: {line.source:,} at the source, {line.here:,} here, "
+        f"{line.left_out:,} left out, {line.missing:,} missing"
+        for name, line in balance.list_lines().items()
+        # A source that could not be read must not look empty.
+        if balance.mailboxes.source or line.source
+    ]
+    for omission in balance.omissions:
+        counts = {"messages": omission.messages, "mailboxes": omission.mailboxes, "filter scripts": omission.scripts}
+        amount = ", ".join(f"{count:,} {name}" for name, count in counts.items() if count)
+        lines.append(f"left out: {format_places(omission.places)} ({amount}): {omission.reason}")
+    return [*lines, balance.verdict]
 
 
 def summarize_report(report: AccountReport, *, dry_run: bool = False) -> str:

@@ -63,6 +63,16 @@ def _parse_special_uses(_: click.Context, __: click.Parameter, values: tuple[str
     return names_by_use
 
 
+special_use_option = click.option(
+    "--special-use",
+    "special_uses",
+    multiple=True,
+    callback=_parse_special_uses,
+    metavar="USE=MAILBOX",
+    help="The mailbox for Sent, Drafts, Trash, Junk or Archive, if its name does not show it (repeatable).",
+)
+
+
 def read_users(email: str | None, path: str | None, users: Any) -> list[tuple[str, str]]:
     """Return pairs of account address and Maildir path from the options. Raises `click.UsageError`."""
     if users is None:
@@ -133,14 +143,7 @@ def with_options(options: Sequence[Callable[[F], F]]) -> Callable[[F], F]:
     help="The prefix of mailbox names, as in the old server's namespace: INBOX/.",
     type=RECORDED_TEXT,
 )
-@click.option(
-    "--special-use",
-    "special_uses",
-    multiple=True,
-    callback=_parse_special_uses,
-    metavar="USE=MAILBOX",
-    help="The mailbox for Sent, Drafts, Trash, Junk or Archive, if its name does not show it (repeatable).",
-)
+@special_use_option
 @click.option("--public", is_flag=True, help="The path is that of a public namespace of Dovecot, without an INBOX.")
 @unique_id_option
 @message_max_option
@@ -180,7 +183,7 @@ def import_maildir(
     """
     from sora.admin.migration.bulk_command import run_bulk_command
     from sora.migration.maildir.import_account import import_maildir as import_account
-    from sora.migration.maildir.import_mailbox import ImportOptions
+    from sora.migration.maildir.import_options import ImportOptions
 
     accounts = read_users(email, path, users)
     size_max = message_max or invocation.load_configuration().limits.message_max

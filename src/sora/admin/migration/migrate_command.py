@@ -8,7 +8,7 @@ import click
 
 from sora.admin.audit_rules import RECORDED_TEXT
 from sora.admin.invocation import Invocation, exit_refused, pass_invocation
-from sora.admin.migration.maildir_commands import unique_id_option
+from sora.admin.migration.maildir_commands import special_use_option, unique_id_option
 from sora.admin.parameters import (
     jobs_option,
     message_max_option,
@@ -41,6 +41,7 @@ DEFAULT_STAGING: Final = "/var/lib/sora/dovecot"
     help="The folder for copies of mail in other formats (mdbox, sdbox). Dovecot's mail user must be able to write it.",
     type=RECORDED_TEXT,
 )
+@special_use_option
 @unique_id_option
 @jobs_option
 @message_max_option
@@ -83,7 +84,7 @@ def migrate_dovecot(
     """
     from sora.admin.migration.bulk_command import run_bulk_command
     from sora.migration.maildir import dovecot, move_directions, moves
-    from sora.migration.maildir.import_mailbox import ImportOptions
+    from sora.migration.maildir.import_options import ImportOptions
     from sora.migration.safe_files import PathUnreadable
 
     if everybody is bool(users):

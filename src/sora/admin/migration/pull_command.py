@@ -16,7 +16,7 @@ from sora.admin.parameters import (
     progress_option,
     size_callback,
 )
-from sora.admin.terminal import dry_run_option, json_option
+from sora.admin.terminal import dry_run_option, json_option, print_text
 from sora.core.units import parse_duration
 
 if TYPE_CHECKING:
@@ -81,6 +81,15 @@ def _parse_host(text: str) -> str:
 )
 @click.option("--strip", default="", help="Remove this prefix from names: INBOX/.", type=RECORDED_TEXT)
 @patterns_option
+@click.option("--shared", is_flag=True, help="Also copy other users' and public mailboxes, as the account's own.")
+@click.option("--force-reimport", "again", is_flag=True, help="Also copy mail again that was moved or deleted here.")
+@click.option(
+    "--wait-max",
+    callback=make_callback(parse_duration),
+    default="1h",
+    show_default=True,
+    help="Stop if the other server asks for a longer pause.",
+)
 @click.option("--rate", callback=size_callback, help="The maximum rate for each account in bytes a second: 2mb.")
 @jobs_option
 @click.option("--every", callback=make_callback(parse_duration), help="Repeat the copy at this interval: 10m.")
@@ -105,6 +114,7 @@ def pull(
     master: str | None,
     oauth: bool,
     message_max: int | None,
+    wait_max: float,
     every: float | None,
     as_json: bool,
     jobs: int,
@@ -117,20 +127,22 @@ def pull(
     the other server. Each of Gmail's labels becomes a mailbox, and messages without a label go to the archive.
     """
     from sora.admin.migration.bulk_command import run_bulk_command
-    from sora.migration.pull import pull_account, remote
+    from sora.migration.pull import pull_account, pull_context, remote_session
 
     accounts = _read_users(email, user, users)
     size_max = message_max or invocation.load_configuration().limits.message_max
-    server = remote.RemoteAccount(
+    server = remote_session.RemoteAccount(
         host=host,
         port=port or DEFAULT_PORTS[tls],
         tls=tls,
         ca_file=ca_file,
         master=master,
         oauth=oauth,
+        wait_max=wait_max,
+        on_pause=lambda text: print_text(text, err=True),
         secret=_read_secret(password_from),
     )
-    options = pull_account.PullOptions(size_max=size_max, **chosen)
+    options = pull_context.PullOptions(size_max=size_max, **chosen)
 
     def work(run: "BulkRun") -> Awaitable[bool]:
         return pull_account.pull_accounts(run, accounts, server, options, every=every)
@@ -142,7 +154,7 @@ def _read_secret(reference: str | None) -> Any:
     """Return the password, or a function that reads the password of a user."""
     from sora.config.kinds import ValueOrigin, read_secret
     from sora.config.secret import Secret
-    from sora.migration.pull.remote import RemoteRefused
+    from sora.migration.pull.remote_session import RemoteAway
 
     if reference is None:
         return Secret(click.prompt("Password there", hide_input=True, err=True))
@@ -151,16 +163,16 @@ def _read_secret(reference: str | None) -> Any:
 
     def read_password(user: str) -> Secret:
         if "{user}" in reference and ("/" in user or user.startswith(".")):
-            raise RemoteRefused(f"{user!a} cannot be a file's name")
+            raise RemoteAway(f"{user!a} cannot be a file's name")
         try:
             return read_secret(reference.replace("{user}", user), ValueOrigin())
         except ValueError as error:
-            raise RemoteRefused(str(error)) from None
+            raise RemoteAway(str(error)) from None
 
     if "{user}" not in reference:
         try:
             read_password("")
-        except RemoteRefused as error:
+        except RemoteAway as error:
             raise click.BadParameter(str(error), param_hint="--password-from") from None
     return read_password
 

@@ -10,7 +10,7 @@ from typing import Final
 import attrs
 
 from sora import aio
-from sora.core.errors import BodyUnavailable, CommitUnknown, NoSuchMessage, SoraError, Temporary
+from sora.core.errors import BodyUnavailable, CommitUnknown, NoSuchMailbox, NoSuchMessage, SoraError, Temporary
 from sora.core.ids import AccountId, MailboxId, ModSeq
 from sora.core.value import value
 from sora.mail.mailbox.mailbox_rules import find_or_create_mailbox, validate_mailbox_name
@@ -157,7 +157,7 @@ class MailboxImporter:
 
     async def finish_recovery(self, mailbox: MailboxRow, lost: LostMailbox) -> bool:
         """Give a mailbox the former UIDVALIDITY if each of its messages has its former UID, and return whether so."""
-        latest = (await self._mailboxes.read_changes(mailbox.id, _MODSEQ_MAX)).mailbox
+        latest = await self.reload_mailbox(mailbox)
         return (
             lost.uid_next <= UID_NEXT_MAX
             and await self._has_only_former_uids(latest, lost)
@@ -192,6 +192,17 @@ class MailboxImporter:
                         row.uid
                     )
         return uids_by_fingerprint
+
+    async def reload_mailbox(self, mailbox: MailboxRow) -> MailboxRow:
+        """Return a mailbox with its present name and numbers. Raises `NoSuchMailbox`."""
+        return (await self._mailboxes.read_changes(mailbox.id, _MODSEQ_MAX)).mailbox
+
+    async def list_uids(self, mailbox: MailboxRow) -> set[int]:
+        """Return the UIDs of a mailbox's messages; none if it is gone."""
+        try:
+            return set((await self._mailboxes.open(self.account, mailbox.name, claim_recent=False)).columns.uids)
+        except NoSuchMailbox:
+            return set()
 
     async def read_flags(self, mailbox: MailboxRow) -> dict[int, tuple[int, tuple[str, ...]]]:
         """Return the system flags and keywords of a mailbox's messages by UID."""

@@ -1,5 +1,8 @@
 """Imports mail from files into an account. The file or the labels of a message determine its mailbox."""
 
+import hashlib
+import json
+import os
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Final
@@ -10,13 +13,15 @@ from sora.core.errors import OverQuota, SoraError
 from sora.core.ids import MailboxId
 from sora.mail.account_report import AccountReport
 from sora.mail.address_directory import provide_account
+from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name
 from sora.mail.storing.batches import is_fatal, raise_over_quota
 from sora.mail.storing.importing import ForeignMessage, MailboxImporter, MessageFingerprint, StorableMessage
 from sora.migration.bulk_run import BulkRun
-from sora.migration.mail_files.files import open_root
+from sora.migration.import_root import open_root
 from sora.migration.mail_files.reading import FileMessage, MailFiles, UnreadableFilePart, examine_all
 from sora.migration.mail_files.sources import ImportSources
 from sora.storage.disk.file_threads import BlockingRunner
+from sora.storage.interfaces.import_progress import HEAD_PAGE
 from sora.storage.interfaces.model import InsertedMessage, MailboxRow
 
 PROCESSES_FROM_OCTETS: Final = 33_554_432
@@ -44,6 +49,7 @@ class FileImportOptions:
 
 async def import_mail_files(run: BulkRun, options: FileImportOptions, report: AccountReport) -> None:
     """Import all mail in `report.path` into the account of the report. Raises `PathUnreadable` and `SoraError`."""
+    report.open_balance().is_dry_run = options.dry_run
     account = await provide_account(run.storage.store.accounts, report.account, dry_run=options.dry_run)
     await _FilesImport(run, run.make_importer(account, options.size_max), report, options).run()
 
@@ -68,7 +74,12 @@ class _FilesImport:
         self._report = report
         self._options = options
         self._run_blocking: BlockingRunner = run.threads.run
-        self._mailboxes: dict[str, MailboxRow] = {}
+        self._mailboxes: dict[str, MailboxRow | None] = {}
+        """The mailboxes by their names in the files; None for one that a dry run does not create."""
+        self._rows: dict[MailboxId, MailboxRow] = {}
+        self._recorded_ids: dict[str, bytes] = {}
+        """The ids of the mailboxes that earlier runs have filled, which may have been renamed since."""
+        self._balance = report.open_balance()
         self._mailbox_by_use: dict[str, str] = {}
         self._present_messages: dict[str, dict[MessageFingerprint, list[int]]] = {}
         self._position = 0
@@ -79,6 +90,8 @@ class _FilesImport:
         """Import all files. Raises `OverQuota` and `PathUnreadable`."""
         listing = await self._run.storage.store.mailboxes.read_listing(self._importer.account)
         self._mailbox_by_use = {row.special_use: row.name for row in listing.mailboxes if row.special_use is not None}
+        self._rows = {row.id: row for row in listing.mailboxes}
+        self._recorded_ids = await self._run.storage.store.import_progress.read_heads(self._importer.account)
         thread = self._run.threads.run
         with open_root(self._report.path) as root:
             sources = await thread(lambda: ImportSources(root, unpacked_max=self._options.unpacked_max))
@@ -92,6 +105,9 @@ class _FilesImport:
                     await self._import_batch(batch)
                     self._run.progress.add_done(sources.position - self._position)
                     self._position = sources.position
+            except OverQuota:
+                self._report.add_doubt(self._report.path, "the rest was not read")
+                raise
             finally:
                 # After an interruption, a thread may still be reading.
                 with suppress(ValueError):
@@ -110,20 +126,21 @@ class _FilesImport:
         for message in batch:
             if isinstance(message, UnreadableFilePart):
                 report.add_problem(message.where, message.reason)
+                self._balance.messages.source += message.is_message
+                self._balance.may_hide_mail |= not message.is_message
             elif message.content.is_deleted:
                 report.add_remark(message.where, "it was deleted there, and is skipped")
+                self._balance.messages.source += 1
+                self._balance.leave_out(message.mailbox, "deleted there", messages=1)
             else:
                 new_messages.append(message)
                 self._foreign_labels.update(message.content.foreign_labels)
                 self._knows_labels |= message.content.knows_labels
-        if self._options.dry_run:
-            report.messages += len(new_messages)
-            report.octets += sum(len(message.content.raw) for message in new_messages)
-        elif new_messages:
+        if new_messages:
             await self._store_messages(await self._find_missing(new_messages))
 
     async def _find_missing(self, file_messages: "list[FileMessage]") -> "list[_MessageToImport]":
-        """Return each message with every one of its mailboxes that does not have it yet."""
+        """Return each message with every one of its mailboxes that does not have it yet. A dry run only counts."""
         examined = await self._run_blocking(examine_all, [file_message.content.raw for file_message in file_messages])
         missing = []
         for file_message, described in zip(file_messages, examined, strict=True):
@@ -135,11 +152,16 @@ class _FilesImport:
             )
             for name in await self._find_mailboxes(file_message):
                 present = self._present_messages[name].get(message.fingerprint)
+                self._balance.messages.source += 1
                 if present:
                     present.pop()
                     self._report.known += 1
+                    self._balance.messages.here += 1
+                elif (row := self._mailboxes[name]) is None or self._options.dry_run:
+                    self._report.messages += 1
+                    self._report.octets += len(described.raw)
                 else:
-                    missing.append(_MessageToImport(file_message.where, message, self._mailboxes[name].id))
+                    missing.append(_MessageToImport(file_message.where, message, row.id))
         return missing
 
     async def _store_messages(self, messages: "list[_MessageToImport]") -> None:
@@ -152,6 +174,7 @@ class _FilesImport:
         outcomes = await self._importer.store_messages(placed)
         for planned, outcome in zip(messages, outcomes, strict=True):
             if isinstance(outcome, InsertedMessage):
+                self._balance.messages.here += 1
                 self._report.messages += 1
                 self._report.octets += len(planned.message.examined.raw)
             elif not isinstance(outcome, OverQuota):
@@ -170,7 +193,7 @@ class _FilesImport:
             local_name = self._mailbox_by_use.get(name) or name.removeprefix("\\")
             if local_name not in self._mailboxes:
                 try:
-                    row = await self._importer.find_or_create_mailbox(local_name, subscribed=True)
+                    row = await self._provide_mailbox(local_name)
                 except SoraError as error:
                     if is_fatal(error):
                         raise
@@ -179,10 +202,28 @@ class _FilesImport:
                     )
                     row = await self._importer.find_or_create_mailbox("INBOX")
                 self._mailboxes[local_name] = row
-                self._present_messages.setdefault(local_name, await self._importer.find_present_messages(row))
+                self._present_messages[local_name] = (
+                    {} if row is None else await self._importer.find_present_messages(row)
+                )
+                self._balance.mailboxes.source += 1
+                self._balance.mailboxes.here += row is not None
                 self._report.mailboxes += 1
             local_names.append(local_name)
         return list(dict.fromkeys(local_names))
+
+    async def _provide_mailbox(self, name: str) -> MailboxRow | None:
+        """Return the mailbox that an earlier import of these files has filled, or else the one with this name."""
+        key = "files " + hashlib.sha256(json.dumps([os.path.abspath(self._report.path), name]).encode()).hexdigest()
+        if self._options.into is None and (row := self._rows.get(MailboxId(int(self._recorded_ids.get(key, 0))))):
+            return row
+        if self._options.dry_run:
+            name = normalize_mailbox_name(name)
+            return next((row for row in self._rows.values() if row.name == name), None)
+        row = await self._importer.find_or_create_mailbox(name, subscribed=True)
+        await self._run.storage.store.import_progress.write_pages(
+            self._importer.account, key, {HEAD_PAGE: b"%d" % row.id}
+        )
+        return row
 
 
 def _take_batch(

@@ -38,6 +38,8 @@ class UnreadableFilePart:
 
     where: str
     reason: str
+    is_message: bool = False
+    """Whether the part is exactly one message. Others may have any number."""
 
 
 class MailFiles:
@@ -85,7 +87,7 @@ class MailFiles:
             yield self._make_too_large(source.where)
             return
         if not annotated_message.raw.strip():
-            yield UnreadableFilePart(source.where, "it is empty")
+            yield UnreadableFilePart(source.where, "it is empty", is_message=True)
             return
         if source.where.lower().endswith(".partial.emlx"):
             yield UnreadableFilePart(source.where, _ATTACHMENTS_MISSING)
@@ -105,7 +107,7 @@ class MailFiles:
         if raw is None:
             yield self._make_too_large(where)
         elif not raw.strip():
-            yield UnreadableFilePart(where, "it is empty")
+            yield UnreadableFilePart(where, "it is empty", is_message=True)
         elif (annotated_message := header_notes.read_notes(raw, self._labels)) is not None:
             arrived = header_notes.find_arrival(
                 annotated_message.raw, date, delivered=delivered, otherwise=source.changed
@@ -118,7 +120,9 @@ class MailFiles:
             )
 
     def _make_too_large(self, where: str) -> UnreadableFilePart:
-        return UnreadableFilePart(where, f"it has more than {self._size_max} octets, the limit (--message-max)")
+        return UnreadableFilePart(
+            where, f"it has more than {self._size_max} octets, the limit (--message-max)", is_message=True
+        )
 
 
 def examine_all(messages: Sequence[bytes]) -> list[DescribedBody]:

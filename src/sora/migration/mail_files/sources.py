@@ -16,8 +16,8 @@ import attrs
 
 from sora.core.mailbox.names import INBOX
 from sora.migration.decompression import BUFFER_SIZE, make_decompressor
+from sora.migration.import_root import ImportRoot, ListedFile
 from sora.migration.mail_files import archives, mbox, streams
-from sora.migration.mail_files.files import ImportRoot, ListedFile
 from sora.migration.mail_files.streams import READ_ERRORS, DecompressionBudget
 from sora.migration.safe_files import PathUnreadable
 

@@ -39,6 +39,29 @@ _ANSWER_MAX: Final = 60.0
 """Seconds to wait for an answer of `doveadm`. Commands that process all mail of a user have no limit."""
 
 
+class DoveadmLacksCommand(PathUnreadable):
+    """`doveadm` does not know a command, because its plugin is not installed."""
+
+
+@attrs.frozen
+class DovecotSection:
+    """A section of Dovecot's configuration, such as `namespace inbox`."""
+
+    kind: str
+    name: str
+    settings: dict[str, str] = attrs.Factory(dict)
+
+    @property
+    def is_shared(self) -> bool:
+        """Whether a namespace has other users' or public mailboxes."""
+        return self.settings.get("type", "private") != "private"
+
+    @property
+    def fixed_prefix(self) -> str:
+        """The prefix of a namespace, up to the variable for another user's name."""
+        return re.split(r"[%$]", self.settings.get("prefix", ""))[0]
+
+
 @attrs.frozen
 class DovecotMailLocation:
     """Where the mail and the filter scripts of a Dovecot user are."""
@@ -46,7 +69,7 @@ class DovecotMailLocation:
     maildir: str
     """The user's Maildir, or a copy if the mail is in another format or encrypted."""
     scripts_path: str | None
-    """The user's filter scripts: a folder, or the file of the active script."""
+    """Filter scripts in the user's home, for a Dovecot without `doveadm sieve`: a folder, or the active script."""
     is_copy: bool = False
     """Whether `maildir` is a copy."""
     layout: FolderLayout = FolderLayout.DOTS
@@ -59,6 +82,7 @@ class Dovecot:
         """Use a configuration file; None stands for Dovecot's default."""
         self._command = ["doveadm", *(["-c", configuration] if configuration is not None else [])]
         self._plugins: frozenset[str] | None = None
+        self._sections: list[DovecotSection] | None = None
 
     def _run_doveadm(
         self, arguments: Sequence[str], limit: float | None = _ANSWER_MAX, *, input_data: bytes = b""
@@ -73,7 +97,8 @@ class Dovecot:
             raise PathUnreadable("doveadm does not answer") from None
         if answer.returncode:
             output = (answer.stderr.strip() or answer.stdout.strip()).decode("utf-8", "replace").splitlines()
-            raise PathUnreadable(f"doveadm says: {format_path(output[-1][-300:]) if output else answer.returncode}")
+            error = DoveadmLacksCommand if answer.returncode == os.EX_USAGE else PathUnreadable
+            raise error(f"doveadm says: {format_path(output[-1][-300:]) if output else answer.returncode}")
         return answer.stdout.decode("utf-8", "surrogateescape")
 
     def list_users(self) -> list[str]:
@@ -85,8 +110,7 @@ class Dovecot:
 
         Mail that is encrypted or not in a Maildir is copied to a Maildir below `staging`, if `copies` is set.
         """
-        lines = self._run_doveadm(["user", user]).splitlines()
-        fields = dict(line.split("\t", 1) for line in lines if "\t" in line)
+        fields = self._ask_user_fields(user)
         home = fields.get("home", "")
         path, layout = self._find_maildir(user, fields, home)
         # A user could have linked a folder in his home to the mail of others, which root can read.
@@ -98,6 +122,9 @@ class Dovecot:
             if copies:
                 self._copy_mail(user, path, newer="mail_path" in fields)
         return DovecotMailLocation(path, _find_scripts(Path(home)) if home else None, copied, layout)
+
+    def _ask_user_fields(self, user: str) -> dict[str, str]:
+        return dict(line.split("\t", 1) for line in self._run_doveadm(["user", user]).splitlines() if "\t" in line)
 
     def _find_maildir(self, user: str, fields: dict[str, str], home: str) -> tuple[str | None, FolderLayout]:
         """Return the Maildir with all mail of a user, and its layout; None if the mail has to be copied."""
@@ -158,6 +185,48 @@ class Dovecot:
         rows = [line.split("\t")[-2:] for line in answer.splitlines()[1:]]
         return len(rows), sum(int(row[0]) for row in rows), sum(int(row[1]) for row in rows)
 
+    def count_messages(self, user: str) -> dict[str, int]:
+        """Return the number of messages in each of a user's own mailboxes. Raises `PathUnreadable`."""
+        # A pattern stays within one namespace.
+        listed = [namespace for namespace in self.list_sections("namespace") if namespace.settings.get("list") != "no"]
+        patterns = sorted({"*", *(f"{namespace.fixed_prefix}*" for namespace in listed)})
+        answer = self._run_doveadm(["-f", "tab", "mailbox", "status", "-u", user, "messages", *patterns], limit=None)
+        return {name: int(count) for name, count in re.findall(r"(?m)^([^\t\n]+)\t(\d+)", answer)}
+
+    def list_mailboxes(self, user: str) -> list[str]:
+        """Return the names of all mailboxes that a user sees. Raises `PathUnreadable`."""
+        return self._run_doveadm(["mailbox", "list", "-u", user]).splitlines()
+
+    def list_sections(self, kind: str) -> list[DovecotSection]:
+        """Return the sections of a kind in Dovecot's configuration, at any depth. Raises `PathUnreadable`."""
+        if self._sections is None:
+            self._sections = _parse_sections(self._run_doveadm(["config", "-n"]))
+        return [section for section in self._sections if section.kind == kind]
+
+    def list_scripts(self, user: str) -> dict[str, bool]:
+        """Return the names of a user's filter scripts, and whether each is active. Raises `PathUnreadable`."""
+        lines = self._run_doveadm(["-f", "tab", "sieve", "list", "-u", user]).splitlines()[1:]
+        return {line.partition("\t")[0]: line.endswith("\tACTIVE") for line in lines if line}
+
+    def read_script(self, user: str, name: str) -> bytes:
+        """Return the text of a filter script. Raises `PathUnreadable`."""
+        answer = self._run_doveadm(["-f", "pager", "sieve", "get", "-u", user, "--", name])
+        return re.sub(r"\Asieve script: ?\n?", "", answer).encode("utf-8", "surrogateescape")
+
+    def find_active_path(self, user: str) -> str:
+        """Return the path at which Dovecot looks for a user's active script. Raises `PathUnreadable`."""
+        fields = self._ask_user_fields(user)
+        settings = [
+            fields.get("sieve"),
+            *(section.settings.get("sieve") for section in self.list_sections("plugin")),
+            *(section.settings.get("active_path") for section in self.list_sections("sieve_script")),
+        ]
+        setting = next(filter(None, settings), "~/.dovecot.sieve")
+        path = setting.rpartition(";active=")[2].partition(";")[0].removeprefix("file:")
+        if "%" in path:
+            path = self._run_doveadm(["user", "-e", path, user]).strip("\n")
+        return os.path.join(fields.get("home") or "/", path.removeprefix("~/"))
+
     def assign_uids(self, user: str) -> None:
         """Make Dovecot assign UIDs to all new messages of a user. Raises `PathUnreadable`."""
         self._run_doveadm(["search", "-u", user, "mailbox", "*", "uid", "1"], limit=None)
@@ -179,7 +248,7 @@ class Dovecot:
 
         The mailboxes are then added to that set. Raises `PathUnreadable`.
         """
-        for name in self._run_doveadm(["mailbox", "list", "-u", user]).splitlines():
+        for name in self.list_mailboxes(user):
             if name not in raised_mailboxes:
                 self._run_doveadm(["mailbox", "update", "-u", user, "--min-highest-modseq", str(modseq_min), name])
                 raised_mailboxes.add(name)
@@ -193,8 +262,7 @@ class Dovecot:
 
     def replace_scripts(self, user: str, scripts: Mapping[str, bytes], active: str | None) -> None:
         """Replace all filter scripts of a user; `active` is the active script. Raises `PathUnreadable`."""
-        lines = self._run_doveadm(["sieve", "list", "-u", user]).splitlines()
-        before = {line.removesuffix("ACTIVE").strip(): line.endswith(" ACTIVE") for line in lines}
+        before = self.list_scripts(user)
         for name, text in scripts.items():
             self._run_doveadm(["sieve", "put", "-u", user, name], input_data=text)
         if active is not None:
@@ -221,6 +289,23 @@ class Dovecot:
 
     def _link_options(self) -> tuple[str, ...]:
         return _NO_LINK_OPTIONS if _ENCRYPTION in self._ask_plugins() else ()
+
+
+def _parse_sections(text: str) -> list[DovecotSection]:
+    """Parse the output of `doveadm config`. Dovecot 2.4 may begin a key with the kind of its section."""
+    sections: list[DovecotSection] = []
+    opened: list[DovecotSection] = []
+    for line in map(str.strip, text.splitlines()):
+        key, sign, value = line.partition(" =")
+        if sign and opened:
+            opened[-1].settings[key.removeprefix(f"{opened[-1].kind}_")] = value.strip().strip('"')
+        elif line.endswith("{") and not sign:
+            kind, _, name = line[:-1].partition(" ")
+            opened.append(DovecotSection(kind, name.strip().strip('"')))
+            sections.append(opened[-1])
+        elif line == "}":
+            del opened[-1:]
+    return sections
 
 
 def _expand_home(path: str, home: str) -> str:

@@ -3,6 +3,7 @@
 import fnmatch
 import unicodedata
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -14,6 +15,7 @@ from sora.core.quota import QuotaLimits
 from sora.core.rights import RightsEdit
 from sora.mail.account_report import AccountReport
 from sora.mail.address_directory import provide_account
+from sora.mail.import_balance import NOT_CHOSEN_TEXT, REMOVED_HERE_TEXT
 from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name, validate_mailbox_name
 from sora.mail.storing.importing import IMPORT_ACTOR
 from sora.migration.bulk_run import BulkRun
@@ -26,7 +28,10 @@ from sora.migration.maildir.folders import (
     is_dbox,
     is_mailbox_root,
 )
-from sora.migration.maildir.import_mailbox import ImportOptions, MailboxImport
+from sora.migration.maildir.import_mailbox import MailboxImport
+from sora.migration.maildir.import_options import ImportOptions
+from sora.migration.maildir.import_scripts import import_scripts
+from sora.migration.maildir.reading import list_file_names
 from sora.migration.maildir.recorded_messages import delete_vanished, use_state
 from sora.migration.maildir.state_database import FILE_NAME, MaildirStateDatabase, remove_state
 from sora.migration.safe_files import PathUnreadable, open_folder, open_folder_at, read_control_file
@@ -84,6 +89,10 @@ class AccountImport:
         self._importer = run.make_importer(account, options.size_max)
         self._names: dict[str, str] = {}
         """Names of mailboxes, by folder."""
+        self._local_names: dict[str, str] = {}
+        """The present names of mailboxes that were renamed here, by the names under which they were imported."""
+        self._unchosen: dict[str, str] = {}
+        """The names of mailboxes that the options exclude, by folder."""
 
     async def import_account(self) -> None:
         """Import the chosen mailboxes. Raises `PathUnreadable` if the path is no Maildir, and `OverQuota`."""
@@ -99,8 +108,7 @@ class AccountImport:
             first = not self._state.is_complete
             if first and self._options.is_after_move:
                 raise PathUnreadable("the record of the import is missing, so that late messages cannot be found")
-            for folder in self._choose_folders(folders):
-                await self._import_mailbox(root, folder, rows.get(folder.name))
+            await self._import_mailboxes(root, folders, rows)
             if self._options.dry_run or self._options.is_after_move:
                 return
             deletes = self._options.delete and not self._options.patterns
@@ -114,6 +122,45 @@ class AccountImport:
             if first:
                 await self._apply_quota(root)
             self._state.record_end()
+
+    async def _import_mailboxes(
+        self, root: int, entries: list[MaildirFolder | MaildirComplaint], rows: dict[str, MailboxRow]
+    ) -> None:
+        """Import the chosen mailboxes, and count the messages of the others."""
+        balance = self._report.open_balance()
+        balance.mailboxes.source += len(entries)
+        uncounted = dict.fromkeys(entry.path for entry in entries if isinstance(entry, MaildirFolder))
+        if not self._options.is_after_move:
+            self._find_renamed(rows)
+        try:
+            for folder in list(self._choose_folders(entries)):
+                del uncounted[folder.path]
+                await self._import_mailbox(root, folder, rows.get(self._local_names.get(folder.name, folder.name)))
+        except OverQuota:
+            await self._count_folders(root, list(uncounted))
+            raise
+        await self._count_folders(root, list(uncounted))
+
+    async def _count_folders(self, root: int, paths: list[str]) -> None:
+        """Enter the messages of folders that this run has not imported into the balance."""
+        balance = self._report.open_balance()
+        for path in paths:
+            count = 0
+            with suppress(PathUnreadable):
+                names = await self._run.threads.run(list_file_names, root, path)
+                count = len(names or ())
+            balance.messages.source += count
+            if path in self._unchosen:
+                balance.leave_out(self._unchosen[path], NOT_CHOSEN_TEXT, messages=count, mailboxes=1)
+
+    def _find_renamed(self, rows: dict[str, MailboxRow]) -> None:
+        """Find imported mailboxes that have other names here now, unless an export has recorded them under these."""
+        records, rows_by_id = self._state.list_mailboxes(), {int(row.id): row for row in rows.values()}
+        for name, record in records.items():
+            row = rows_by_id.get(record.id)
+            is_recorded = row is not None and row.name in records and records[row.name].id == row.id
+            if row is not None and row.uid_validity == record.uid_validity and not is_recorded:
+                self._local_names[name] = row.name
 
     def _make_hint(self, root: int, entries: list[MaildirFolder | MaildirComplaint]) -> str:
         """Return advice for a folder that is no Maildir, based on its content; empty if there is none."""
@@ -146,10 +193,13 @@ class AccountImport:
                 self._report.add_problem(folder.path, f"it cannot be a mailbox here: {error}")
                 continue
             if self._options.patterns and not any(fnmatch.fnmatchcase(name, each) for each in self._options.patterns):
+                self._unchosen[folder.path] = name
                 continue
             while name in used_names:
                 name += "_"
-            if folder.path and name != self._options.prefix + unicodedata.normalize("NFC", folder.name):
+            has_replaced_characters = folder.name.count("_") > folder.path.count("_")
+            expected_name = self._options.prefix + unicodedata.normalize("NFC", folder.name)
+            if folder.path and (name != expected_name or has_replaced_characters):
                 self._report.add_remark(folder.path, f"it is called {name} here")
             used_names.add(name)
             self._names[folder.path] = name
@@ -173,6 +223,10 @@ class AccountImport:
             self._report.add_problem(folder.path or INBOX, str(error))
             return
         self._report.mailboxes += 1
+        if row is None and is_recorded and self._options.is_after_move:
+            self._report.open_balance().leave_out(folder.name, REMOVED_HERE_TEXT, mailboxes=1)
+        elif row is not None or not self._options.dry_run:
+            self._report.open_balance().mailboxes.here += 1
         if not (is_recorded or self._options.dry_run or self._options.is_after_move):
             await self._grant_rights(root, folder)
 
@@ -241,6 +295,7 @@ class AccountImport:
                 listed_names.add(self._find_subscribed(name, courier_has_written=file == courier.SUBSCRIPTIONS_FILE))
             except SoraError as error:
                 self._report.add_problem(file, f"{name!a}: {error}")
+        listed_names = {self._local_names.get(name, name) for name in listed_names}
         for name in sorted(listed_names - present):
             await self._store.mailboxes.subscribe(self._account.id, name)
         if first:
@@ -282,7 +337,7 @@ class AccountImport:
                 name = next(
                     (
                         present_name
-                        for word in called
+                        for word in (*self._options.special_names.get(use, ()), *called)
                         for present_name in sorted(present_rows)
                         if present_name.lower() == word
                     ),
@@ -336,6 +391,7 @@ def _parse_limits(text: str) -> QuotaLimits:
 
 async def import_maildir(run: BulkRun, options: ImportOptions, report: AccountReport) -> None:
     """Import the Maildir and the filter scripts of one account. Raises `PathUnreadable` and `SoraError`."""
+    report.open_balance().is_dry_run = options.dry_run
     account = await provide_account(run.storage.store.accounts, report.account, dry_run=options.dry_run)
     is_after_move = options.is_part_of_move and account.moved_at is not None
     options = attrs.evolve(
@@ -343,40 +399,8 @@ async def import_maildir(run: BulkRun, options: ImportOptions, report: AccountRe
     )
     async with use_state(run, report, account, is_written=not options.dry_run, is_maildir=options.public) as state:
         await AccountImport(run, state, options, account=account, report=report).import_account()
-        if options.sieve_path is not None and not is_after_move:
-            await _import_scripts(run, report, account, Path(options.sieve_path), dry_run=options.dry_run)
+        found = options.scripts if options.sieve_path is None else list(scripts.find_scripts(Path(options.sieve_path)))
+        if found is not None:
+            await import_scripts(run, report, account.id, found, is_after_move=is_after_move)
     if options.clean and not options.dry_run:
         remove_state(Path(report.path) / FILE_NAME)
-
-
-async def _import_scripts(
-    run: BulkRun, report: AccountReport, account: AccountRow, path: Path, *, dry_run: bool
-) -> None:
-    """Import filter scripts, and activate the active one. Scripts that cannot run here are reported."""
-    from sora.app.wiring.filters import compile_server_scripts
-    from sora.mail.filtering.compiled_scripts import ScriptUseCases
-
-    section = run.configuration.sieve
-    store = run.storage.store
-    use_cases = ScriptUseCases(
-        store.scripts,
-        compile_server_scripts(section, store),
-        max_script_size=section.max_script_size,
-        max_scripts=section.max_scripts,
-    )
-    for script in scripts.find_scripts(path):
-        if isinstance(script, tuple):
-            report.add_problem(f"{path}/{script[0]}", script[1])
-            continue
-        try:
-            await use_cases.check(script.text)
-            if not dry_run:
-                await use_cases.put_script(account.id, script.name, script.text)
-                if script.is_active:
-                    await use_cases.activate(account.id, script.name)
-        except SoraError as error:
-            if error.temporary:
-                raise
-            report.add_problem(f"{path}/{script.file}" if path.is_dir() else script.file, str(error))
-        else:
-            report.scripts += 1

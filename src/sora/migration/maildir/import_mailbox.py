@@ -6,7 +6,6 @@ batches are then stored one after the other. So UIDs ascend, and the last record
 
 from collections import deque
 from collections.abc import AsyncIterator, Collection, Sequence
-from datetime import datetime
 from operator import itemgetter
 from typing import Final
 
@@ -17,6 +16,7 @@ from sora import aio
 from sora.core.errors import OverQuota, SoraError
 from sora.core.mailbox.names import INBOX
 from sora.mail.account_report import AccountReport
+from sora.mail.import_balance import NOT_CHOSEN_TEXT, REMOVED_HERE_TEXT
 from sora.mail.storing.batches import raise_over_quota, split_batches
 from sora.mail.storing.importing import (
     ForeignMessage,
@@ -29,12 +29,14 @@ from sora.migration.bulk_run import BulkRun
 from sora.migration.maildir import file_names, unique_ids
 from sora.migration.maildir.flag_changes import find_flag_changes
 from sora.migration.maildir.folders import MESSAGE_FOLDERS, MaildirFolder
+from sora.migration.maildir.import_options import ImportOptions
 from sora.migration.maildir.reading import (
     NEW_FOLDER,
     LoadedMessage,
     MaildirFile,
     MaildirFileList,
     UnreadableMessage,
+    list_file_names,
     list_mailbox,
     load_messages,
     make_signature,
@@ -55,50 +57,7 @@ PROCESSES_FROM_MESSAGES: Final = 1_000
 """With fewer new messages no processes are started: a start takes as long as some hundred messages."""
 _FILES_PER_STAT: Final = 1_024
 """The number of files whose sizes and dates are read at once."""
-
-
-@attrs.frozen(kw_only=True)
-class ImportOptions:
-    """What to import, and how."""
-
-    size_max: int
-    patterns: tuple[str, ...] = ()
-    """Patterns for mailbox names, in which `*` matches anything. Empty: all mailboxes."""
-    prefix: str = ""
-    """Added in front of all names except INBOX: the prefix of the other server's namespace."""
-    special_uses: dict[str, str] = attrs.Factory(dict)
-    """Mailboxes by special use, for names that do not show it."""
-    public: bool = False
-    """Whether the folder is the root of a public namespace, which has no INBOX."""
-    sieve_path: str | None = None
-    """The path of the filter scripts; None: there are none."""
-    preserve_uids: bool = False
-    dry_run: bool = False
-    clean: bool = False
-    """Whether to delete the recorded state after the import."""
-    again: bool = False
-    """Whether to compare all messages with the account's, regardless of the recorded state."""
-    delete: bool = False
-    """Whether to delete imported messages that the Maildir no longer has."""
-    is_part_of_move: bool = False
-    """Whether the import is part of a move. This determines `waits_for_uids` and `is_after_move`."""
-    subscribed: bool = False
-    """Whether to subscribe to created mailboxes."""
-    waits_for_uids: bool = False
-    """Whether messages without a UID wait for the next run, so that Dovecot can assign their UIDs."""
-    is_after_move: bool = False
-    """Whether the account has moved to sora. Then only messages that arrived in the Maildir since are imported."""
-    since: datetime | None = None
-    until: datetime | None = None
-    """Only messages that arrived between `since` (inclusive) and `until` (exclusive) are imported."""
-    make_unique_id: unique_ids.UniqueIdMaker | None = None
-    """Makes the POP3 unique ids of messages. None: the UID list of the Maildir names the format."""
-
-    def includes_date(self, arrived: float) -> bool:
-        """Tell whether a message with this arrival time, in epoch seconds, is to be imported."""
-        return (self.since is None or arrived >= self.since.timestamp()) and (
-            self.until is None or arrived < self.until.timestamp()
-        )
+_WAITING_TEXT: Final = "it has arrived during this run, and waits for the next"
 
 
 @attrs.define
@@ -139,6 +98,10 @@ class MailboxImport:
         self._root = root
         self._folder = folder
         self._name = folder.name
+        """The name in the state database."""
+        self._local_name = folder.name
+        """The name of the mailbox here, which its user may have changed."""
+        self._balance = report.open_balance()
         self._files = MaildirFileList()
         self._keeps_uids = False
         self._make_unique_id = options.make_unique_id
@@ -158,40 +121,36 @@ class MailboxImport:
         `row` is the mailbox if the account has it already.
         """
         run, options, state = self._run, self._options, self._state
+        self._local_name = self._name if row is None else row.name
         if options.waits_for_uids and row is not None:
             await self._detach_lost(row)
         mailbox_record = self._find_record(row)
         now = await run.threads.run(make_signature, self._root, self._folder.path)
         imported = state.list_messages(self._name) if mailbox_record is not None else {}
         if mailbox_record is not None and now and now == mailbox_record.signature:
-            self._report.known += len(imported)
-            return
+            names = await run.threads.run(list_file_names, self._root, self._folder.path)
+            if names is not None and all(name in imported for name in names):
+                self._balance.messages.source += len(names)
+                await self._count_known(row, [imported[name] for name in names])
+                return
         problems = len(self._report.problems)
-        self._files = await run.threads.run(list_mailbox, self._root, self._folder.path)
-        for file, reason in self._files.complaints:
-            # Without the UID list messages get new UIDs, which is a remark. Without `cur` or `new` messages are
-            # missing.
-            add_complaint = self._report.add_problem if file in MESSAGE_FOLDERS else self._report.add_remark
-            add_complaint(f"{self._folder.path}/{file}".lstrip("/"), reason)
-        if options.waits_for_uids and self._files.uid_list.uid_validity:
-            self._files.files = [file for file in self._files.files if file.uid is not None]
+        await self._list_files()
         imported |= await self._find_exported(row, imported)
         if returned_files := self._find_returned(row, imported):
             state.detach_files(self._name, returned_files)
             imported = state.list_messages(self._name)
         new = [file for file in self._files.files if file_names.strip_flags(file.name) not in imported]
-        self._report.known += len(self._files.files) - len(new)
+        records = (imported.get(file_names.strip_flags(file.name)) for file in self._files.files)
+        await self._count_known(row, list(filter(None, records)))
         run.progress.add_expected(len(new))
         if options.dry_run:
-            async for batch, octets in self._iterate_batches(new):
-                self._report.messages += len(batch)
-                self._report.octets += octets
+            await self._count_new(row, new, 1 if mailbox_record is None else mailbox_record.uid_next)
             return
         mailbox = await self._prepare_mailbox()
         self._uid_next = mailbox_record.uid_next if mailbox_record is not None else 1
         if new:
             self._run_blocking = run.workers.run if len(new) >= PROCESSES_FROM_MESSAGES else run.threads.run
-            self._present_messages = await find_unrecorded(self._importer, state, mailbox, self._uid_next)
+            self._present_messages = await find_unrecorded(self._importer, state, mailbox, self._uid_next, self._name)
             self._claims_recent = mailbox.recent == 0
             await self._import_files(mailbox, new)
         if options.is_after_move:
@@ -201,7 +160,9 @@ class MailboxImport:
         await self._change_flags(mailbox, imported)
         if options.delete:
             vanished_files = self._choose_vanished(imported, has_problems=len(self._report.problems) > problems)
-            self._report.deleted += await delete_vanished(run.storage.store, state, mailbox, vanished_files)
+            self._report.deleted += await delete_vanished(
+                run.storage.store, state, attrs.evolve(mailbox, name=self._name), vanished_files
+            )
         covers_all_dates = options.since is None and options.until is None
         if self._keeps_uids and covers_all_dates:
             # UIDs of messages that were deleted there are never assigned here. Messages outside the date range may
@@ -210,6 +171,38 @@ class MailboxImport:
             await self._importer.number_mailbox(mailbox, MailboxNumbering(numbers.uid_validity, numbers.uid_next))
         self._record_mailbox(mailbox, now if covers_all_dates and len(self._report.problems) == problems else "")
         state.commit()
+
+    async def _list_files(self) -> None:
+        """Read which files the folder has, and count them for the balance."""
+        listed = self._files = await self._run.threads.run(list_mailbox, self._root, self._folder.path)
+        self._balance.messages.source += (count := len(listed.files))
+        for file, reason in listed.complaints:
+            # Without the UID list messages get new UIDs, which is a remark. Without `cur` or `new` messages are
+            # missing.
+            add_complaint = self._report.add_problem if file in MESSAGE_FOLDERS else self._report.add_remark
+            add_complaint(f"{self._folder.path}/{file}".lstrip("/"), reason)
+        if self._options.waits_for_uids and listed.uid_list.uid_validity and not self._options.dry_run:
+            listed.files = [file for file in listed.files if file.uid is not None]
+            self._balance.leave_out(self._name, _WAITING_TEXT, messages=count - len(listed.files))
+
+    async def _count_known(self, row: MailboxRow | None, records: Sequence[ImportedMessage]) -> None:
+        """Look for the copies that earlier runs have made, and count them."""
+        uids = await self._importer.list_uids(row) if row is not None and records else set()
+        here = sum(record.uid in uids for record in records)
+        self._report.known += len(records)
+        self._balance.messages.here += here
+        self._balance.leave_out(self._name, REMOVED_HERE_TEXT, messages=len(records) - here)
+
+    async def _count_new(self, row: MailboxRow | None, files: Sequence[MaildirFile], uid_from: int) -> None:
+        """Count what a run would copy. The files are read only if the mailbox has messages without a record."""
+        if row is not None and files:
+            self._present_messages = await find_unrecorded(self._importer, self._state, row, uid_from, self._name)
+        async for batch, octets in self._iterate_batches(files):
+            present = (await self._read_batch(batch)).present if self._present_messages else []
+            self._report.known += len(present)
+            self._balance.messages.here += len(present)
+            self._report.messages += len(batch) - len(present)
+            self._report.octets += octets * (len(batch) - len(present)) // len(batch)
 
     async def _detach_lost(self, row: MailboxRow) -> None:
         """Make files count as new whose copies the mailbox has lost before the switch, for example by a restore."""
@@ -225,7 +218,7 @@ class MailboxImport:
         if record is not None and not _is_same_mailbox(record, row) and not options.is_after_move:
             # The mailbox was deleted here or the database was restored.
             record = None
-        if record is None and not options.dry_run:
+        if record is None:
             self._state.forget_mailbox(self._name)
         return record
 
@@ -302,7 +295,7 @@ class MailboxImport:
                 self._make_unique_id = unique_ids.make_unique_id_maker(numbers.pop3_format or unique_ids.DEFAULT_FORMAT)
             except ValueError as error:
                 self._report.add_remark(self._format_place(), f"POP3 will have other unique ids: {error}")
-        row = await importer.find_or_create_mailbox(self._name, subscribed=self._options.subscribed)
+        row = await importer.find_or_create_mailbox(self._local_name, subscribed=self._options.subscribed)
         if not self._options.preserve_uids:
             return row
         if not numbers.uid_validity:
@@ -330,6 +323,7 @@ class MailboxImport:
                 for file, (size, arrived) in zip(part, sizes_and_dates, strict=True)
                 if self._options.includes_date(arrived)
             ]
+            self._balance.leave_out(self._name, NOT_CHOSEN_TEXT, messages=len(part) - len(sized_files))
             for batch in split_batches(sized_files, itemgetter(1)):
                 yield [file for file, _ in batch], sum(size for _, size in batch)
 
@@ -366,7 +360,8 @@ class MailboxImport:
             else:
                 batch.new.append(loaded)
                 batch.messages.append(message)
-        batch.bodies = await self._importer.place_bodies(batch.messages)
+        if not self._options.dry_run:
+            batch.bodies = await self._importer.place_bodies(batch.messages)
         return batch
 
     def _make_message(self, loaded: LoadedMessage) -> ForeignMessage:
@@ -397,6 +392,7 @@ class MailboxImport:
         """Store the messages of a batch, and record them in the state database."""
         report = self._report
         for missed in batch.missed:
+            self._balance.messages.source -= missed.is_deleted
             (report.add_remark if missed.is_deleted else report.add_problem)(
                 self._format_place(missed.file), missed.reason
             )
@@ -418,6 +414,7 @@ class MailboxImport:
             elif not isinstance(outcome, OverQuota):
                 report.add_problem(location, str(outcome))
         self._uid_next = max([self._uid_next, *[inserted.message.uid + 1 for inserted in records]])
+        self._balance.messages.here += len(records)
         state.record_messages(self._name, records)
         state.record_pending(self._name, ())
         self._record_mailbox(mailbox)

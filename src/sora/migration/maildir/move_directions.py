@@ -17,10 +17,12 @@ from sora.mail.account_report import AccountReport
 from sora.mail.storing.importing import ExportedMessage, MailboxExporter
 from sora.migration.bulk_run import BulkRun
 from sora.migration.maildir.dovecot import Dovecot, DovecotMailLocation
+from sora.migration.maildir.dovecot_survey import DovecotSurvey
 from sora.migration.maildir.export_account import export_maildir
 from sora.migration.maildir.export_mailbox import ExportOptions
 from sora.migration.maildir.import_account import import_maildir
-from sora.migration.maildir.import_mailbox import ImportOptions
+from sora.migration.maildir.import_options import ImportOptions
+from sora.migration.maildir.import_scripts import import_scripts
 from sora.migration.maildir.recorded_messages import use_state
 from sora.migration.maildir.state_database import ImportedMessage, MaildirStateDatabase, MessageToRecord
 from sora.migration.safe_files import PathUnreadable
@@ -57,21 +59,36 @@ class MoveTools:
     async def copy_user(self, report: AccountReport) -> None:
         """Import the mail of the Dovecot user `report.account`. Raises `PathUnreadable` and `SoraError`."""
         user, report.account = report.account, parse_listed_name(report.account)
-        dry_run = self.options.dry_run
+        dry_run = report.open_balance().is_dry_run = self.options.dry_run
         home = await self.run_in_thread(
             lambda: self.dovecot.find_mail_location(user, staging=self.staging, copies=not dry_run)
         )
         report.path = home.maildir
         if home.is_copy and not os.path.isdir(home.maildir):
             # A dry run makes no copy, and mail that was never copied cannot be compared.
-            await self.run.storage.store.accounts.read_account(report.account)
+            account = await self.run.storage.store.accounts.read_account(report.account)
             counts = await self.run_in_thread(lambda: self.dovecot.count_mail(user))
             report.mailboxes, report.messages, report.octets = counts
             report.add_remark(home.maildir, "Dovecot copies the mail there before the import")
+            survey = DovecotSurvey(self.dovecot, user, home)
+            if (scripts := await self.run_in_thread(survey.read_scripts)) is not None:
+                await import_scripts(self.run, report, account.id, scripts)
+            await self.run.threads.run(survey.add_to_balance, report)
             return
         if not (home.is_copy or dry_run):
             await self.run_in_thread(lambda: self.dovecot.assign_uids(user))
-        await import_maildir(self.run, attrs.evolve(self.options, sieve_path=home.scripts_path), report)
+        await self.import_user(user, home, report)
+
+    async def import_user(self, user: str, home: DovecotMailLocation, report: AccountReport) -> None:
+        """Import a user's Maildir and filter scripts, and account for everything else that Dovecot has."""
+        survey = DovecotSurvey(self.dovecot, user, home)
+        options = attrs.evolve(
+            self.options,
+            scripts=await self.run_in_thread(survey.read_scripts),
+            special_names=await self.run_in_thread(survey.list_special_names),
+        )
+        await import_maildir(self.run, options, report)
+        await self.run.threads.run(survey.add_to_balance, report)
 
 
 class MoveDirection(ABC):
@@ -115,15 +132,16 @@ class MoveDirection(ABC):
 
     async def _import_from_dovecot(self) -> AccountReport:
         """Import new mail and changes from Dovecot; after the move only messages that arrived late."""
-        tools, user, scripts = self.tools, self.user, self.location.scripts_path
+        tools, user = self.tools, self.user
         if self.location.is_copy:
             await tools.run_in_thread(
                 lambda: tools.dovecot.find_mail_location(user, staging=tools.staging, copies=True)
             )
         elif self.account.moved_at is None:
             await tools.run_in_thread(lambda: tools.dovecot.assign_uids(user))
-        options = attrs.evolve(tools.options, sieve_path=scripts)
-        return await tools.run.run_for_account(user, self.location.maildir, partial(import_maildir, tools.run, options))
+        return await tools.run.run_for_account(
+            user, self.location.maildir, partial(tools.import_user, user, self.location)
+        )
 
 
 class MoveToSora(MoveDirection):

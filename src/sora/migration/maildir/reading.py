@@ -6,7 +6,7 @@ Everything here blocks, and may run in another process.
 
 import os
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final
@@ -98,6 +98,13 @@ def make_signature(root: int, path: str) -> str:
                 times.append(0)
     newest = datetime.fromtimestamp(max(times) / 1e9, UTC)
     return "" if (datetime.now(UTC) - newest).total_seconds() < 2 else " ".join(map(str, times))
+
+
+def list_file_names(root: int, path: str) -> Collection[str] | None:
+    """Return the names, without flags, of a mailbox's files; None if some cannot be listed. Raises `PathUnreadable`."""
+    with open_folder_at(root, path) as folder:
+        files_by_name, complaints = _list_files(folder)
+    return None if complaints else files_by_name.keys()
 
 
 def list_mailbox(root: int, path: str) -> MaildirFileList:

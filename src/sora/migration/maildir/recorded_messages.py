@@ -14,14 +14,14 @@ from sora.storage.interfaces.model import FetchWant, MailboxRow
 
 
 async def find_unrecorded(
-    importer: MailboxImporter, state: MaildirStateDatabase, row: MailboxRow, uid_from: int
+    importer: MailboxImporter, state: MaildirStateDatabase, row: MailboxRow, uid_from: int, name: str
 ) -> dict[MessageFingerprint, list[int]]:
-    """Return the UIDs, from `uid_from` on, of the messages without a record.
+    """Return the UIDs, from `uid_from` on, of the messages without a record under the mailbox name `name`.
 
     A message belongs to one file, because it is deleted with that file.
     """
     present = await importer.find_present_messages(row, uid_from=uid_from)
-    recorded = {done.uid for done in state.list_messages(row.name).values()} if present else set()
+    recorded = {done.uid for done in state.list_messages(name).values()} if present else set()
     return {fingerprint: [uid for uid in uids if uid not in recorded] for fingerprint, uids in present.items()}
 
 
@@ -37,7 +37,9 @@ async def use_state(
         records = state.list_mailboxes()
         for row in (await run.storage.store.mailboxes.read_listing(account.id)).mailboxes:
             if row.name in records and (pending := state.list_pending(row.name)):
-                present = await find_unrecorded(run.make_importer(account), state, row, records[row.name].uid_next)
+                present = await find_unrecorded(
+                    run.make_importer(account), state, row, records[row.name].uid_next, row.name
+                )
                 found = [(one, present.get((bytes.fromhex(one.hash), one.arrived))) for one in pending]
                 state.record_messages(row.name, [one.make_record(uids.pop(0)) for one, uids in found if uids])
                 state.record_pending(row.name, ())

@@ -25,13 +25,27 @@ class MaildirScript:
     text: bytes
     is_active: bool
     file: str
+    """The script's place, for reports."""
 
 
-def find_scripts(path: Path) -> Iterator[MaildirScript | tuple[str, str]]:
+FoundScript = MaildirScript | tuple[str, str]
+"""A script, or the place of one that cannot be read, with the reason."""
+
+
+def read_active_script(path: Path, folder: int) -> MaildirScript:
+    """Return the script in a file, as the active one. `folder` is the open parent. Raises `PathUnreadable`."""
+    try:
+        text = read_file(path.name, within=folder, size_max=SIEVE_SCRIPT_MAX)[0]
+    except FileNotFoundError:
+        raise PathUnreadable("there is no such file") from None
+    called = path.name.removeprefix(".").removesuffix(SCRIPT_ENDING)
+    return MaildirScript(_DEFAULT_NAME if called in ("", "dovecot") else called, text, True, str(path))
+
+
+def find_scripts(path: Path) -> Iterator[FoundScript]:
     """Yield the scripts of a folder, or the single script of a file, which is active.
 
-    Files that cannot be read are yielded as pairs of name and reason. Raises `PathUnreadable` if the path does not
-    exist.
+    Raises `PathUnreadable` if the path does not exist.
     """
     if not path.is_dir():
         with open_folder(str(path.parent)) as folder:
@@ -39,12 +53,7 @@ def find_scripts(path: Path) -> Iterator[MaildirScript | tuple[str, str]]:
             name = path.name if not path.is_symlink() else os.readlink(path)
         target = path.parent / name
         with open_folder(str(target.parent)) as folder:
-            try:
-                text = read_file(target.name, within=folder, size_max=SIEVE_SCRIPT_MAX)[0]
-            except FileNotFoundError:
-                raise PathUnreadable("there is no such file") from None
-        called = target.name.removeprefix(".").removesuffix(SCRIPT_ENDING)
-        yield MaildirScript(_DEFAULT_NAME if called in ("", "dovecot") else called, text, True, str(path))
+            yield read_active_script(target, folder)
         return
     active = _find_active(path)
     with open_folder(str(path)) as folder:
@@ -54,9 +63,9 @@ def find_scripts(path: Path) -> Iterator[MaildirScript | tuple[str, str]]:
             try:
                 text = read_file(name, within=folder, size_max=SIEVE_SCRIPT_MAX)[0]
             except (FileNotFoundError, PathUnreadable) as error:
-                yield name, str(error)
+                yield f"{path}/{name}", str(error)
             else:
-                yield MaildirScript(name.removesuffix(SCRIPT_ENDING), text, name == active, name)
+                yield MaildirScript(name.removesuffix(SCRIPT_ENDING), text, name == active, f"{path}/{name}")
 
 
 def _find_active(path: Path) -> str | None:

@@ -1,117 +1,158 @@
-"""Stores how far mailboxes of another server were copied, as annotations of the mailboxes here."""
+"""Stores what was copied from each mailbox of another server.
 
+A record belongs to the source's mailbox. It names mailboxes here by their ids, so it stays valid when they are renamed
+or deleted, or get mail from other sources too. Version 1.1 kept one record in the annotations of each mailbox here;
+such a record is read until the source's mailbox has one of its own.
+"""
+
+import hashlib
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from typing import Any, Final
+from typing import Final
 
 import attrs
 
-from sora.core.errors import TooManyAnnotations
 from sora.core.ids import AccountId, MailboxId
-from sora.migration.pull import pulled_messages
-from sora.migration.pull.pulled_messages import PulledMessages
-from sora.migration.pull.remote import RemoteMailboxStatus
-from sora.storage.interfaces.annotations import AnnotationDepth, AnnotationStore
+from sora.migration.pull.pulled_messages import (
+    NO_MAILBOX,
+    PulledMessage,
+    PulledMessages,
+    decode_messages,
+    encode_messages,
+)
+from sora.storage.interfaces.annotations import AnnotationDepth
+from sora.storage.interfaces.import_progress import HEAD_PAGE
+from sora.storage.interfaces.mail_store import MailStore
+from sora.storage.interfaces.model import MailboxRow
 
 PROGRESS_ENTRY: Final = "/private/vendor/sora/pulled"
 MESSAGES_ENTRY: Final = "/private/vendor/sora/pulled/messages"
+_KEY_PREFIX: Final = "pull "
+_PAGE_UIDS: Final = 1_024
+"""The range of UIDs in one stored page. Only changed pages are written."""
+
+
+@attrs.define
+class PulledMailbox:
+    """A mailbox of another server, and the mailbox here that gets its mail."""
+
+    source: str
+    wire_name: str
+    uid_validity: int = 0
+    status: list[int] = attrs.Factory(list)
+    """The fields of the `RemoteMailboxStatus` at which the copy was complete; empty if it is not."""
+    chosen_name: str = ""
+    """The name that the options gave to the mailbox here. Its user may have changed that since."""
+    mailbox: MailboxId = NO_MAILBOX
+    local_uid_validity: int = 0
+    local_uid_next: int = 1
+    """From this UID on, the mailbox here may have copies that are not recorded."""
 
 
 @attrs.define
 class PullProgress:
-    """How far a mailbox was copied."""
+    """The record of one mailbox of another server. Change `messages` only through the methods."""
 
-    uid_next: int = 1
-    """All copied messages have smaller UIDs on the other server."""
-    local_uid_next: int = 1
-    """All copied and recorded messages have smaller UIDs here."""
-    status: RemoteMailboxStatus | None = None
-    """The status of the mailbox on the other server after the last complete run."""
+    head: PulledMailbox
     messages: PulledMessages = attrs.Factory(dict)
-    missed_uids: dict[int, None] = attrs.Factory(dict)
-    """UIDs on the other server of messages that could not be copied, in the order of the next attempts."""
+    changed_pages: set[int] = attrs.Factory(set)
 
+    def record_message(self, uid: int, message: PulledMessage) -> None:
+        """Add or replace the record of a message."""
+        self.messages[uid] = message
+        self.changed_pages.add(uid // _PAGE_UIDS)
 
-def format_uids(uids: Iterable[int]) -> str:
-    """Return UIDs as text such as `7,1:5`, in their order."""
-    runs: list[list[int]] = []
-    for uid in uids:
-        if runs and runs[-1][1] + 1 == uid:
-            runs[-1][1] = uid
-        else:
-            runs.append([uid, uid])
-    return ",".join(str(first) if first == last else f"{first}:{last}" for first, last in runs)
+    def record_flags(self, uid: int, flags: str | None) -> None:
+        """Change the flags in the record of a message."""
+        self.messages[uid].flags = flags
+        self.changed_pages.add(uid // _PAGE_UIDS)
 
+    def forget_messages(self, uids: Iterable[int]) -> None:
+        """Remove the records of messages, so that they count as new."""
+        for uid in list(uids):
+            del self.messages[uid]
+            self.changed_pages.add(uid // _PAGE_UIDS)
 
-def parse_uids(text: str) -> list[int]:
-    """Parse the text that `format_uids` returns. Raises `ValueError`."""
-    pairs = [part.partition(":") for part in text.split(",") if part]
-    return [uid for first, _, last in pairs for uid in range(int(first), int(last or first) + 1)]
+    def start_anew(self) -> None:
+        """Forget all messages. They will be compared with those here by their content."""
+        self.forget_messages(self.messages)
+        self.head.status, self.head.local_uid_next = [], 1
 
 
 class PullProgressStore:
-    """Reads and writes the progress of one account's mailboxes."""
+    """The records of one account during one run."""
 
-    def __init__(self, annotations: AnnotationStore, account: AccountId, source: str) -> None:
-        """`source` identifies the account on the other server. Progress for any other source is ignored."""
-        self._annotations = annotations
+    def __init__(self, store: MailStore, account: AccountId, source: str) -> None:
+        self._store = store
         self._account = account
-        self._source = source
+        self.source = source
+        self.heads: dict[str, PulledMailbox] = {}
+        """The mailboxes of all sources, by their keys."""
+        self._stored_heads: dict[str, bytes] = {}
+        self._loaded: dict[str, PullProgress] = {}
 
-    async def _read_values(self, mailbox: MailboxId) -> tuple[dict[str, Any], bytes]:
-        values = await self._annotations.read(mailbox, self._account, [PROGRESS_ENTRY], AnnotationDepth.ALL)
-        try:
-            record = json.loads(values.get(PROGRESS_ENTRY, b"{}"))
-        except ValueError:
-            record = {}
-        ours = isinstance(record, dict) and record.get("from") == self._source
-        return record if ours else {}, values.get(MESSAGES_ENTRY, b"")
+    async def read_heads(self, rows: Sequence[MailboxRow], former_source: str, wire_names: dict[str, str]) -> None:
+        """Read which mailboxes have records.
 
-    async def is_from_source(self, mailbox: MailboxId) -> bool:
-        """Tell whether a mailbox was copied from the source."""
-        return bool((await self._read_values(mailbox))[0])
-
-    async def read_progress(self, mailbox: MailboxId, uid_validity: int | None, remote_name: str = "") -> PullProgress:
-        """Return the progress of a mailbox. It starts anew if UIDVALIDITY or the name on the other server has changed.
-
-        `uid_validity`: None accepts any UIDVALIDITY and name.
+        `former_source` is the name of the source in annotations. `wire_names` are those of the source's mailboxes by
+        their names here, for annotations that lack them.
         """
-        record, messages = await self._read_values(mailbox)
-        if not record or uid_validity not in (None, record.get("uid_validity")):
-            return PullProgress()
-        if uid_validity is not None and record.get("mailbox", remote_name) != remote_name:
-            # Two mailboxes of the other server may be copied into one, and may have the same UIDVALIDITY.
-            return PullProgress()
-        status = record.get("status")
-        progress = PullProgress(
-            int(record["uid_next"]),
-            int(record.get("here", 1)),
-            None if status is None else RemoteMailboxStatus(*status),
-        )
-        with suppress(ValueError):
-            # Without this data only later flag changes of these messages are missed.
-            progress.messages = pulled_messages.decode_messages(messages) if messages else {}
-        progress.missed_uids = dict.fromkeys(parse_uids(record.get("missed", "")))
-        return progress
+        self._stored_heads = await self._store.import_progress.read_heads(self._account)
+        for key, data in self._stored_heads.items():
+            if key.startswith(_KEY_PREFIX):
+                self.heads[key] = PulledMailbox(**json.loads(data))
+        annotations = await self._store.annotations.read_many([row.id for row in rows], self._account, [PROGRESS_ENTRY])
+        found = []
+        for row in rows:
+            with suppress(ValueError, KeyError, TypeError):
+                record = json.loads(annotations[row.id][PROGRESS_ENTRY])
+                if record["from"] == former_source:
+                    head = PulledMailbox(
+                        self.source, str(record.get("mailbox") or wire_names[row.name]), int(record["uid_validity"])
+                    )
+                    head.mailbox, head.local_uid_validity = row.id, row.uid_validity
+                    found.append((-int(record["uid_next"]), row.id, head))
+        # After a renaming, two mailboxes may have a record. The one that has come further is valid.
+        for _, _, head in sorted(found):
+            self.heads.setdefault(_make_key(head), head)
 
-    async def write_progress(
-        self, mailbox: MailboxId, progress: PullProgress, uid_validity: int, remote_name: str = ""
-    ) -> None:
-        """Store the progress of a mailbox; `remote_name` is its name on the other server. Raises `NoSuchMailbox`."""
-        value = {
-            "from": self._source,
-            "mailbox": remote_name,
-            "uid_validity": uid_validity,
-            "uid_next": progress.uid_next,
-            "here": progress.local_uid_next,
-            "status": None if progress.status is None else attrs.astuple(progress.status),
-            "missed": format_uids(progress.missed_uids),
-        }
-        far = json.dumps(value).encode()
-        messages = pulled_messages.encode_messages(progress.messages)
-        try:
-            await self._annotations.write(mailbox, self._account, {PROGRESS_ENTRY: far, MESSAGES_ENTRY: messages})
-        except TooManyAnnotations:
-            # The list of some million messages is too long for an annotation. Their later flag changes are missed.
-            await self._annotations.write(mailbox, self._account, {PROGRESS_ENTRY: far, MESSAGES_ENTRY: None})
+    async def find_progress(self, wire_name: str) -> PullProgress:
+        """Return the record of a mailbox of this run's source, which may be empty."""
+        head = PulledMailbox(self.source, wire_name)
+        return await self.read_progress(self.heads.setdefault(_make_key(head), head))
+
+    async def read_progress(self, head: PulledMailbox) -> PullProgress:
+        """Return the record for one of the `heads`."""
+        key = _make_key(head)
+        if key not in self._loaded:
+            progress = PullProgress(head)
+            if key in self._stored_heads:
+                for page in await self._store.import_progress.read_pages(self._account, key):
+                    progress.messages |= decode_messages(page)
+            elif head.mailbox:
+                values = await self._store.annotations.read(
+                    head.mailbox, self._account, [MESSAGES_ENTRY], AnnotationDepth.NOTHING
+                )
+                with suppress(ValueError):
+                    for uid, message in decode_messages(values.get(MESSAGES_ENTRY, b""), head.mailbox).items():
+                        progress.record_message(uid, message)
+            self._loaded[key] = progress
+        return self._loaded[key]
+
+    async def write_progress(self, progress: PullProgress) -> None:
+        """Store what has changed in a record."""
+        key, head = _make_key(progress.head), json.dumps(attrs.asdict(progress.head)).encode()
+        pages: dict[int, bytes | None] = {} if head == self._stored_heads.get(key) else {HEAD_PAGE: head}
+        for page in progress.changed_pages:
+            uids = range(page * _PAGE_UIDS, (page + 1) * _PAGE_UIDS)
+            messages = {uid: progress.messages[uid] for uid in uids if uid in progress.messages}
+            pages[page + 1] = encode_messages(messages) if messages else None
+        if pages:
+            await self._store.import_progress.write_pages(self._account, key, pages)
+        self._stored_heads[key] = head
+        progress.changed_pages.clear()
+
+
+def _make_key(head: PulledMailbox) -> str:
+    return _KEY_PREFIX + hashlib.sha256(json.dumps([head.source, head.wire_name]).encode()).hexdigest()

@@ -1,8 +1,7 @@
 """Encodes which messages were copied from another server, with their UIDs on both servers and their flags.
 
-The data is stored as a private annotation of the mailbox. It is kept small: UIDs as differences, flags as indexes into
-a list. With it, the next run finds the flags that have changed on the other server, and leaves alone those that were
-changed here.
+The data is kept small: UIDs as differences, flags as indexes into a list. With it, the next run finds the flags that
+have changed on the other server, and leaves alone those that were changed here.
 """
 
 import json
@@ -14,19 +13,30 @@ from typing import Final
 import attrs
 
 from sora.core import flags
+from sora.core.ids import MailboxId
 
+NO_MAILBOX: Final = MailboxId(0)
 GONE_MARK: Final = -1
 """Stands for the flags of a message that the other server no longer has."""
 
 
 @attrs.define
 class PulledMessage:
-    """A message that was copied."""
+    """A message that was copied, or left out on purpose."""
 
     local_uid: int
     """The UID here."""
     flags: str | None
     """The flags on the other server after the last run; None: the message no longer exists there."""
+    mailbox: MailboxId = NO_MAILBOX
+    """The mailbox that got the copy, if there is one."""
+    identity: int = 0
+    """The same in each mailbox that shows the message: Gmail's id, or a hash. 0: it is unknown, or this is no mail."""
+
+    @property
+    def is_second_view(self) -> bool:
+        """Whether the message was left out because another mailbox has brought it."""
+        return bool(self.identity) and not self.mailbox
 
 
 PulledMessages = dict[int, PulledMessage]
@@ -39,7 +49,7 @@ def format_settable_flags(names: Iterable[str]) -> str:
 
 
 def encode_messages(messages: PulledMessages) -> bytes:
-    """Return the compressed data for an annotation."""
+    """Return the compressed data to store."""
     uids = sorted(messages)
     texts: dict[str, int] = {}
     marks = []
@@ -47,15 +57,20 @@ def encode_messages(messages: PulledMessages) -> bytes:
         text = messages[uid].flags
         marks.append(GONE_MARK if text is None else texts.setdefault(text, len(texts)))
     columns = [_find_steps(uids), _find_steps([messages[uid].local_uid for uid in uids]), marks, list(texts)]
-    return zlib.compress(json.dumps(columns, separators=(",", ":")).encode(), 9)
+    columns += [[messages[uid].mailbox for uid in uids], [messages[uid].identity for uid in uids]]
+    return zlib.compress(json.dumps(columns, separators=(",", ":")).encode())
 
 
-def decode_messages(data: bytes) -> PulledMessages:
-    """Return the messages from the data of an annotation. Raises `ValueError`."""
+def decode_messages(data: bytes, mailbox: MailboxId = NO_MAILBOX) -> PulledMessages:
+    """Return the messages from stored data. That of version 1.1 needs its `mailbox`. Raises `ValueError`."""
     try:
-        remote_uids, local_uids, marks, texts = json.loads(zlib.decompress(data))
-        rows = zip(accumulate(remote_uids), accumulate(local_uids), marks, strict=True)
-        return {uid: PulledMessage(own, None if mark == GONE_MARK else texts[mark]) for uid, own, mark in rows}
+        remote_uids, local_uids, marks, texts, *more = json.loads(zlib.decompress(data))
+        # Users can write annotations, so these must not name other mailboxes.
+        mailboxes, identities = ([mailbox] * len(marks), [0] * len(marks)) if mailbox else more
+        rows = zip(accumulate(remote_uids), accumulate(local_uids), marks, mailboxes, identities, strict=True)
+        return {
+            uid: PulledMessage(own, None if mark == GONE_MARK else texts[mark], *rest) for uid, own, mark, *rest in rows
+        }
     except (zlib.error, TypeError, IndexError) as error:
         raise ValueError("what was noted of another server's mailbox cannot be read") from error
 

@@ -1,471 +1,300 @@
-"""An IMAP client that reads mailboxes and messages from another server. Everything here blocks.
+"""Reads mailboxes and messages from another IMAP server. Everything here blocks.
 
-One connection serves one account and sends one command at a time. If the connection is lost, the client reconnects
-after a pause and repeats the command. This is safe, because no command changes anything on the server.
+Two rules keep a server's refusals from passing for facts about the mail:
+
+* A list of UIDs is complete only if it has as many messages as the server counts.
+* A message is damaged only if the server fails at it twice, and sends another message in between.
 """
 
 import imaplib
+import random
 import re
-import socket
-import ssl
-import time
 from collections.abc import Callable, Sequence
-from typing import Any, Final, TypeVar
+from contextlib import suppress
+from typing import Any, Final, Generic, TypeVar
 
 import attrs
 
-from sora.config.secret import Secret
-from sora.core.errors import SoraError, Temporary
-from sora.migration.pull.remote_answers import (
-    RemoteMailbox,
-    RemoteMessageSummary,
-    map_bodies,
-    map_by_uid,
-    parse_flags,
-    parse_labels,
-    parse_list_answer,
-    parse_summary,
+from sora.core.errors import SoraError
+from sora.migration.pull import remote_answers
+from sora.migration.pull.remote_answers import RemoteMailbox, RemoteMessageSummary, RemoteNamespace
+from sora.migration.pull.remote_session import (
+    RECONNECT_PAUSES,
+    RemoteMailboxStatus,
+    RemoteRefused,
+    RemoteSession,
+    RemoteTooLarge,
+    check_answer,
+    quote_name,
 )
 
 T = TypeVar("T")
-ANSWER_TIMEOUT: Final = 120.0
-"""Seconds to wait for an answer of the server."""
-_UIDS_PER_COMMAND: Final = 500
+UIDS_PER_COMMAND: Final = 500
 """The number of UIDs in one command. Some servers limit a command to 8,000 octets."""
-RECONNECT_PAUSES: Final = (2.0, 10.0, 30.0, 60.0, 120.0)
-"""Seconds to wait before each further attempt to connect."""
-HANGUPS_MAX: Final = 3
-"""How often the server may close the connection during the same command."""
-FAILURES_MAX: Final = 25
-"""After as many messages in a row that the server fails to send, the rest of the mailbox is skipped."""
-MANY_MESSAGES: Final = 100_000
+MANY_MESSAGES: Final = 90_000
 """With more messages, the answer to SEARCH may be longer than the longest line that `imaplib` reads."""
-_SUMMARY_ITEMS: Final = "(UID FLAGS INTERNALDATE RFC822.SIZE)"
-NOT_ASKED_TEXT: Final = "it was not asked for, because the server had failed at too many messages"
-
-
-class RemoteAway(Temporary):
-    """The other server cannot be reached, or closes every connection."""
-
-
-class RemoteRefused(SoraError):
-    """The other server has rejected a command or the sign-in, or its certificate is not trusted."""
-
-
-class RemoteHungUp(SoraError):
-    """The other server can be reached, but closes the connection during a certain command."""
-
-
-@attrs.frozen(kw_only=True)
-class RemoteAccount:
-    """An account on the other server, with the data for the connection and the sign-in."""
-
-    host: str
-    port: int
-    tls: str
-    """`implicit`, `starttls` or `none`."""
-    user: str = ""
-    secret: "Secret | Callable[[str], Secret]"
-    """The password or token, or a function that returns that of a user for each connection, because tokens expire."""
-    master: str | None = None
-    """The master user that signs in for the user; None: the user signs in."""
-    oauth: bool = False
-    """Whether the secret is a bearer token."""
-    ca_file: str | None = None
+_PROBES: Final = 4
+"""The number of other messages that a server must fail at, too, before the mailbox is given up."""
+_SILENT_TEXT: Final = "the server lists it, and does not send it"
 
 
 @attrs.frozen
-class RemoteMailboxStatus:
-    """The status of a mailbox after SELECT or EXAMINE."""
+class RemoteListing:
+    """The messages of a mailbox at one moment."""
 
-    uid_validity: int
-    uid_next: int
-    messages: int
-    modseq: int = 0
-    """HIGHESTMODSEQ; 0 if the server does not support CONDSTORE (RFC 7162)."""
+    status: RemoteMailboxStatus
+    uids: set[int]
 
-
-@attrs.frozen
-class FetchedSummaries:
-    """Summaries of messages, and errors for those that the server could not describe."""
-
-    summaries: list[RemoteMessageSummary]
-    errors: dict[int, str] = attrs.Factory(dict)
-    """Reasons by UID."""
+    @property
+    def hidden_count(self) -> int:
+        """The number of messages that the server counts and does not list."""
+        return max(self.status.messages - len(self.uids), 0)
 
 
 @attrs.define
-class FetchedMessages:
-    """The results of fetching messages."""
+class FetchedItems(Generic[T]):
+    """The server's answers for some messages, by UID."""
 
-    bodies: dict[int, bytes] = attrs.Factory(dict)
-    """The messages' octets by UID."""
+    answers: dict[int, T] = attrs.Factory(dict)
     errors: dict[int, str] = attrs.Factory(dict)
-    """The reasons, by UID, why the server did not send messages."""
-    deleted_uids: list[int] = attrs.Factory(list)
-    """Messages that were deleted meanwhile."""
-    skipped_uids: list[int] = attrs.Factory(list)
-    """Messages that were not requested, because the server had failed too often."""
+    """The reasons why single messages have no answer."""
+    refusal: SoraError | None = None
+    """The reason why the remaining messages have neither an answer nor an error."""
 
 
-class LiteralTooLong(imaplib.IMAP4.abort):
-    """A message is larger than the limit. The connection cannot be used any longer."""
+@attrs.frozen
+class _FetchRequest(Generic[T]):
+    """The data items to fetch from a mailbox, and the function that finds them in the responses."""
+
+    mailbox: RemoteMailbox
+    items: str
+    parse: Callable[[Sequence[Any]], dict[int, T]]
 
 
-class BoundedClient(imaplib.IMAP4):
-    """An IMAP client that rejects literals above a limit."""
+class RemoteReader:
+    """The questions to an account on another server. They raise `RemoteAway` and `RemoteRefused`."""
 
-    literal_max = 0
-    """The limit in octets; 0: no limit."""
-
-    def read(self, size: int) -> bytes:
-        """Read a literal. Raises `LiteralTooLong`."""
-        if 0 < self.literal_max < size:
-            raise LiteralTooLong(f"it has {size} octets, and {self.literal_max} is the limit")
-        return super().read(size)
-
-
-class _BoundedTlsClient(BoundedClient, imaplib.IMAP4_SSL):
-    """The same client with TLS from the start of the connection."""
-
-
-def quote_name(name: bytes) -> bytes:
-    """Return the name of a mailbox as a quoted string. Raises `RemoteRefused` if it contains NUL or a line end."""
-    if re.search(rb"[\0\r\n]", name):
-        raise RemoteRefused(f"the name {name!a} cannot be written into a command")
-    return b'"' + name.replace(b"\\", b"\\\\").replace(b'"', b'\\"') + b'"'
-
-
-class RemoteConnection:
-    """A connection to an account, which reconnects when necessary. Call `close_for_good` at the end."""
-
-    def __init__(
-        self, account: RemoteAccount, *, message_max: int = 0, wait: Callable[[float], None] = time.sleep
-    ) -> None:
-        """`message_max` is the largest accepted message in octets; 0: no limit."""
-        self._account = account
-        self._message_max = message_max
-        self._wait = wait
-        self._client: imaplib.IMAP4 | None = None
-        self._selected: bytes | None = None
-        self._status_by_name: dict[bytes, RemoteMailboxStatus] = {}
-        self._failure_count = 0
-        """The number of messages in a row that the server failed to send."""
-        self._ended = False
-        self.has_gmail_labels = False
-        """Whether the server supports Gmail's labels (X-GM-EXT-1)."""
-
-    # ------------------------------------------------------------ the connection
-
-    def _connect(self) -> imaplib.IMAP4:
-        account = self._account
-        context = ssl.create_default_context(cafile=account.ca_file)
-        client: BoundedClient
-        if account.tls == "implicit":
-            client = _BoundedTlsClient(account.host, account.port, ssl_context=context, timeout=ANSWER_TIMEOUT)
-        else:
-            client = BoundedClient(account.host, account.port, timeout=ANSWER_TIMEOUT)
-        client.literal_max = self._message_max
-        try:
-            if account.tls == "starttls":
-                client.starttls(context)
-            self._sign_in(client)
-            capabilities = client.capability()[1][0] or b""
-        except Exception:
-            client.shutdown()
-            raise
-        self.has_gmail_labels = b"X-GM-EXT-1" in capabilities.upper().split()
-        return client
-
-    def _sign_in(self, client: imaplib.IMAP4) -> None:
-        account = self._account
-        secret = (account.secret(account.user) if callable(account.secret) else account.secret).reveal()
-        try:
-            if (
-                account.oauth
-                and "AUTH=OAUTHBEARER" in client.capabilities
-                and "AUTH=XOAUTH2" not in client.capabilities
-            ):
-                name = account.user.replace("=", "=3D").replace(",", "=2C")
-                server_fields = f"host={account.host}\x01port={account.port}"
-                first = f"n,a={name},\x01{server_fields}\x01auth=Bearer {secret}\x01\x01"
-                # After an error message, the server expects this answer (RFC 7628 3.2.3).
-                client.authenticate("OAUTHBEARER", _make_responder(first.encode(), then=b"\x01"))
-            elif account.oauth:
-                first = f"user={account.user}\x01auth=Bearer {secret}\x01\x01"
-                client.authenticate("XOAUTH2", _make_responder(first.encode()))
-            elif account.master is not None:
-                client.authenticate("PLAIN", _make_responder(f"{account.user}\0{account.master}\0{secret}".encode()))
-            elif account.user.isascii() and secret.isascii():
-                client.login(account.user, secret)
-            else:
-                client.authenticate("PLAIN", _make_responder(f"\0{account.user}\0{secret}".encode()))
-        except imaplib.IMAP4.abort:
-            raise
-        except imaplib.IMAP4.error as error:
-            raise RemoteRefused(f"{account.host} does not let {account.user} in: {_describe_error(error)}") from None
-
-    def _run_query(
-        self,
-        question: Callable[[imaplib.IMAP4], T],
-        *,
-        within: RemoteMailbox | None = None,
-        hangups_max: int = HANGUPS_MAX,
-    ) -> T:
-        """Run a function that sends a command, and return its result.
-
-        The connection is established and the mailbox `within` is opened if necessary. If the server cannot be reached,
-        there are further attempts after pauses. If it closes the connection during the command, the command is sent up
-        to `hangups_max` times. Raises `RemoteAway`, `RemoteRefused`, `RemoteHungUp`.
-        """
-        pauses = iter(RECONNECT_PAUSES)
-        hangups = 0
-        while True:
-            reached = False
-            if self._ended:
-                raise RemoteAway("the connection was ended here")
-            try:
-                if self._client is None:
-                    self._client = self._connect()
-                    self._selected = None
-                reached = True
-                if within is not None and self._selected != within.wire_name:
-                    self._open_mailbox(self._client, within)
-                return question(self._client)
-            except ssl.SSLCertVerificationError as error:
-                self.close()
-                reason = f"{error.verify_message}; --ca-file names one to trust"
-                raise RemoteRefused(f"the certificate of {self._account.host} is not trusted: {reason}") from None
-            except LiteralTooLong as error:
-                self.close()
-                raise RemoteRefused(str(error)) from None
-            except (imaplib.IMAP4.abort, OSError, MemoryError) as error:
-                farewell = self._client.response("BYE")[1][-1] if self._client is not None else None
-                self.close()
-                hangups += reached
-                if hangups == hangups_max and not self._ended:
-                    reason = _describe_error(imaplib.IMAP4.error(farewell) if farewell else error)
-                    raise RemoteHungUp(f"{self._account.host} ended the connection: {reason}") from None
-                pause = RECONNECT_PAUSES[0] if reached else next(pauses, None)
-                if self._ended or pause is None or isinstance(error, socket.gaierror):
-                    raise RemoteAway(f"{self._account.host} cannot be asked: {_describe_error(error)}") from None
-                self._wait(pause)
-            except imaplib.IMAP4.error as error:
-                raise RemoteRefused(f"{self._account.host} says: {_describe_error(error)}") from None
-
-    def _open_mailbox(self, client: imaplib.IMAP4, mailbox: RemoteMailbox) -> RemoteMailboxStatus:
-        """Open a mailbox read-only. Raises `RemoteRefused` if its UIDVALIDITY has changed during this run."""
-        answer = _check_answer(client.select(quote_name(mailbox.wire_name), readonly=True))  # type: ignore[arg-type]
-        numbers = [client.response(code)[1] for code in ("UIDVALIDITY", "UIDNEXT", "HIGHESTMODSEQ")]
-        validity, after, modseq = (int(number[-1]) if number and number[-1] else 0 for number in numbers)
-        status = RemoteMailboxStatus(validity, after, int(answer[0] or 0), modseq)
-        before = self._status_by_name.setdefault(mailbox.wire_name, status)
-        if before.uid_validity != validity:
-            raise RemoteRefused("the mailbox was made anew there meanwhile: the next run takes it")
-        self._selected = mailbox.wire_name
-        return status
-
-    def close(self) -> None:
-        """Close the connection. The next command opens another one."""
-        client, self._client = self._client, None
-        if client is not None:
-            client.shutdown()
-
-    def close_for_good(self) -> None:
-        """Close the connection for good, even while another thread waits for an answer."""
-        self._ended = True
-        self.close()
+    def __init__(self, session: RemoteSession) -> None:
+        self.session = session
+        self._probe_uids: list[int] = []
+        """Messages of the mailbox that was listed last, which can show whether the server sends anything."""
 
     # ------------------------------------------------------------ mailboxes
 
     def list_mailboxes(self) -> tuple[list[RemoteMailbox], list[bytes]]:
         """Return all mailboxes that can be opened, and the LIST responses that cannot be parsed."""
-        lines = [line for line in self._run_query(lambda client: _check_answer(client.list('""', '"*"'))) if line]
-        parsed_lines = [(line, parse_list_answer(line)) for line in lines]
-        never = {"\\noselect", "\\nonexistent"}
+        lines = self._list_names(b'"*"')
+        unread = [line for line in lines if remote_answers.parse_list_answer(line) is None]
+        mailboxes = remote_answers.map_mailboxes(lines)
+        if "SPECIAL-USE" in self.session.capabilities and not any(
+            "\\sent" in one.attributes for one in mailboxes.values()
+        ):
+            # A server need not name special uses unless it is asked for them (RFC 6154 2).
+            with suppress(RemoteRefused):
+                mailboxes |= remote_answers.map_mailboxes(self._list_names(b'"*" RETURN (SPECIAL-USE)'))
+        namespaces = self._list_namespaces()
+        for namespace in namespaces:
+            # The pattern * need not reach into every namespace.
+            if namespace.prefix and not any(name.startswith(namespace.prefix) for name in mailboxes):
+                try:
+                    further = self._list_names(quote_name(namespace.prefix + b"*"))
+                    mailboxes = mailboxes | remote_answers.map_mailboxes(further) | mailboxes
+                except RemoteRefused:
+                    if namespace.is_personal:
+                        raise
         return (
-            [mailbox for _, mailbox in parsed_lines if mailbox is not None and not mailbox.attributes & never],
-            [line if isinstance(line, bytes) else b" ".join(line) for line, mailbox in parsed_lines if mailbox is None],
+            [
+                attrs.evolve(mailbox, is_personal=remote_answers.is_personal(mailbox, namespaces))
+                for mailbox in mailboxes.values()
+                if not mailbox.attributes & {"\\noselect", "\\nonexistent"}
+            ],
+            [line if isinstance(line, bytes) else b" ".join(line) for line in unread],
         )
+
+    def _list_names(self, pattern: Any) -> list[Any]:
+        return [
+            line for line in self.session.run_query(lambda client: check_answer(client.list('""', pattern))) if line
+        ]
+
+    def _list_namespaces(self) -> list[RemoteNamespace]:
+        if not self.session.capabilities & {"NAMESPACE", "IMAP4REV2"}:
+            return []
+        return remote_answers.parse_namespaces(self.session.run_query(lambda client: check_answer(client.namespace())))
 
     def list_subscribed(self) -> frozenset[bytes]:
         """Return the names of subscribed mailboxes in the encoding of the server."""
-        mailboxes = [
-            parse_list_answer(line) for line in self._run_query(lambda client: _check_answer(client.lsub('""', '"*"')))
-        ]
-        return frozenset(mailbox.wire_name for mailbox in mailboxes if mailbox is not None)
+        return frozenset(
+            remote_answers.map_mailboxes(self.session.run_query(lambda client: check_answer(client.lsub('""', '"*"'))))
+        )
 
-    def open_mailbox(self, mailbox: RemoteMailbox) -> RemoteMailboxStatus:
-        """Open a mailbox read-only, and return its status."""
-        self._status_by_name.pop(mailbox.wire_name, None)
-        self._failure_count = 0
-        return self._run_query(lambda client: self._open_mailbox(client, mailbox))
+    def count_messages(self, mailbox: RemoteMailbox) -> int | None:
+        """Return the number of messages that STATUS names, if it does."""
+        with suppress(RemoteRefused):
+            name: Any = quote_name(mailbox.wire_name)
+            lines = self.session.run_query(
+                lambda client: check_answer(client.status(name, "(MESSAGES)")), is_patient=False
+            )
+            if match := re.search(rb"(?i)MESSAGES (\d{1,10})[\w ]{0,200}\) ?\Z", lines[-1] or b""):
+                return int(match[1])
+        return None
 
-    # ------------------------------------------------------------ messages
+    # ------------------------------------------------------------ all messages of a mailbox
 
-    def fetch_new_summaries(self, mailbox: RemoteMailbox, uid_from: int) -> FetchedSummaries:
-        """Return summaries of all messages from a UID on, in ascending order."""
-        try:
-            texts = self._fetch_texts(mailbox, f"{uid_from}:*", _SUMMARY_ITEMS, hangups_max=1)
-        except (RemoteRefused, RemoteHungUp):
-            # Some servers read each message to determine its size, and a single unreadable message makes the command
-            # fail.
-            uids = self._fetch_texts(mailbox, f"{uid_from}:*", "(UID FLAGS)")
-            return self.fetch_summaries(mailbox, sorted(uid for uid in uids if uid >= uid_from))
-        # `*` stands for the last message, even if its UID is below `uid_from`.
-        return FetchedSummaries([parse_summary(uid, texts[uid]) for uid in sorted(texts) if uid >= uid_from])
+    def list_messages(self, mailbox: RemoteMailbox, status: RemoteMailboxStatus) -> RemoteListing:
+        """Return the UIDs of a mailbox that was just opened with this status."""
+        uids = self._list_uids(mailbox, status)
+        if len(uids) != status.messages or 0 < status.uid_next <= max(uids, default=0):
+            # Mail may have arrived or been deleted since the server has counted.
+            status = self.session.open_mailbox(mailbox)
+            uids = self._list_uids(mailbox, status)
+        # The newest message is least likely to be damaged. The others vary, so that none blocks every run.
+        ordered = sorted(uids)
+        self._probe_uids = ordered[-1:] + random.sample(ordered[:-1], min(len(ordered[:-1]), _PROBES))
+        return RemoteListing(status, uids)
 
-    def fetch_summaries(self, mailbox: RemoteMailbox, uids: Sequence[int]) -> FetchedSummaries:
-        """Return summaries of some messages, in the order of `uids`."""
-        texts: dict[int, bytes] = {}
-        failed: dict[int, str] = {}
-        for start in range(0, len(uids), _UIDS_PER_COMMAND):
-            answers = self._fetch_each(mailbox, uids[start : start + _UIDS_PER_COMMAND], _SUMMARY_ITEMS, map_by_uid)
-            texts |= answers.answers
-            failed |= answers.errors | dict.fromkeys(answers.skipped_uids, NOT_ASKED_TEXT)
-        return FetchedSummaries([parse_summary(uid, texts[uid]) for uid in uids if uid in texts], failed)
+    def _list_uids(self, mailbox: RemoteMailbox, status: RemoteMailboxStatus) -> set[int]:
+        uids: set[int] = set()
+        if 0 < status.messages <= min(self.session.message_limit or MANY_MESSAGES, MANY_MESSAGES):
+            with suppress(RemoteRefused):
+                lines = self.session.run_query(
+                    lambda client: check_answer(client.uid("SEARCH", "UID", "1:*")), within=mailbox, is_patient=False
+                )
+                uids = {int(uid) for uid in re.findall(rb"\d{1,10}", b" ".join(filter(None, lines)).partition(b"(")[0])}
+        return uids if len(uids) == status.messages else uids | self._fetch_all(mailbox, status, "(UID FLAGS)").keys()
 
-    def fetch_flags(self, mailbox: RemoteMailbox, upto: int, since: int) -> dict[int, tuple[str, ...]]:
-        """Return the flags of messages up to a UID.
+    def fetch_flags(
+        self, mailbox: RemoteMailbox, status: RemoteMailboxStatus, since: int
+    ) -> dict[int, tuple[str, ...]]:
+        """Return the flags of at least those messages that have changed since a modseq; 0: of all."""
+        if since and not self.session.message_limit:
+            texts = self._fetch_texts(mailbox, "1:*", f"(UID FLAGS) (CHANGEDSINCE {since})")
+        else:
+            texts = self._fetch_all(mailbox, status, "(UID FLAGS)")
+        return {uid: remote_answers.parse_flags(text) for uid, text in texts.items()}
 
-        `since`: only messages that have changed since this modseq; 0: all.
-        """
-        changed = (f"(CHANGEDSINCE {since})",) if since else ()
-        texts = self._fetch_texts(mailbox, f"1:{upto}", "(UID FLAGS)", *changed)
-        return {uid: parse_flags(text) for uid, text in texts.items() if uid <= upto}
-
-    def fetch_uids(self, mailbox: RemoteMailbox, upto: int) -> set[int]:
-        """Return the UIDs of all present messages up to a UID."""
-        if self._status_by_name[mailbox.wire_name].messages > MANY_MESSAGES:
-            return {uid for uid in self._fetch_texts(mailbox, f"1:{upto}", "(UID)") if uid <= upto}
-        lines = self._run_query(lambda client: _check_answer(client.uid("SEARCH", "UID", f"1:{upto}")), within=mailbox)
-        return {uid for line in lines if line for uid in map(int, line.split()) if uid <= upto}
-
-    def fetch_labels(self, mailbox: RemoteMailbox) -> dict[int, frozenset[str]]:
+    def fetch_labels(self, mailbox: RemoteMailbox, status: RemoteMailboxStatus) -> dict[int, frozenset[str]]:
         """Return the Gmail labels of all messages, in lower case."""
-        texts = self._fetch_texts(mailbox, "1:*", "(UID X-GM-LABELS)")
-        return {uid: parse_labels(text) for uid, text in texts.items()}
+        texts = self._fetch_all(mailbox, status, "(UID X-GM-LABELS)")
+        return {uid: remote_answers.parse_labels(text) for uid, text in texts.items()}
+
+    def _fetch_all(self, mailbox: RemoteMailbox, status: RemoteMailboxStatus, items: str) -> dict[int, bytes]:
+        """Fetch data items of all messages. If the server answers for a part (RFC 9738), ask for the UIDs around it."""
+        limit = self.session.message_limit
+        if limit and "PARTIAL" in self.session.capabilities:
+            items += f" (PARTIAL -1:-{limit})"
+        texts: dict[int, bytes] = {}
+        ranges: list[tuple[int, int | None]] = [(1, None)]
+        while ranges and len(texts) < status.messages:
+            first, last = ranges.pop()
+            width = (last or status.uid_next) - first + 1
+            is_too_wide = 0 < limit < min(width, status.messages)
+            try:
+                page = self._fetch_texts(mailbox, f"{first}:{last or '*'}", items, is_patient=not is_too_wide)
+            except RemoteRefused:
+                if not is_too_wide:
+                    raise
+                ranges += [(first + width // 2, last), (first, first + width // 2 - 1)]
+                continue
+            # `*` stands for the last message, even if its UID is below the range.
+            if page := {uid: text for uid, text in page.items() if first <= uid <= (last or uid)}:
+                texts |= page
+                around = ((max(page) + 1, last), (first, min(page) - 1))
+                ranges += [(low, high) for low, high in around if high is None or low <= high]
+        return texts
 
     def _fetch_texts(
-        self, mailbox: RemoteMailbox, uids: str, *items: str, hangups_max: int = HANGUPS_MAX
+        self, mailbox: RemoteMailbox, uids: str, items: str, *, is_patient: bool = True
     ) -> dict[int, bytes]:
-        """Fetch data items that contain no literals; returns the response text for each UID."""
+        lines: list[Any] = []
+        self.session.run_query(
+            lambda client: _send_fetch(client, uids, items, lines), within=mailbox, is_patient=is_patient
+        )
+        return remote_answers.map_by_uid(lines)
 
-        def fetch(client: imaplib.IMAP4) -> list[Any]:
-            return _check_answer(client.uid("FETCH", uids, *items))
+    # ------------------------------------------------------------ single messages
 
-        return map_by_uid(self._run_query(fetch, within=mailbox, hangups_max=hangups_max))
+    def fetch_summaries(self, mailbox: RemoteMailbox, uids: Sequence[int]) -> FetchedItems[RemoteMessageSummary]:
+        """Fetch the sizes, flags and dates of messages. A refusal is returned, not raised."""
+        items = f"(UID FLAGS INTERNALDATE RFC822.SIZE{' X-GM-MSGID' * self.session.is_gmail})"
+        return self._fetch_each(_FetchRequest(mailbox, items, remote_answers.map_summaries), uids)
 
-    def fetch_messages(self, mailbox: RemoteMailbox, uids: Sequence[int]) -> FetchedMessages:
-        """Fetch messages; returns their octets, or the reason for each message that the server did not send."""
-        answers = self._fetch_each(mailbox, uids, "(UID BODY.PEEK[])", map_bodies)
-        fetched = FetchedMessages(answers.answers, answers.errors, skipped_uids=answers.skipped_uids)
-        if answers.missing_uids:
-            listed = self.fetch_summaries(mailbox, answers.missing_uids)
-            sizes = {message.uid: message.size for message in listed.summaries}
-            fetched.deleted_uids = [
-                uid for uid in answers.missing_uids if uid not in sizes and uid not in listed.errors
-            ]
-            again = self._fetch_each(mailbox, list(sizes), "(UID BODY.PEEK[])", map_bodies)
-            fetched.bodies |= again.answers
-            fetched.skipped_uids += again.skipped_uids
-            silent = {
-                uid: f"the server lists it with {sizes[uid]} octets, and sends none" for uid in again.missing_uids
-            }
-            fetched.errors |= listed.errors | again.errors | silent
+    def fetch_messages(self, mailbox: RemoteMailbox, uids: Sequence[int]) -> FetchedItems[bytes]:
+        """Fetch the octets of messages. A refusal is returned, not raised."""
+        fetched = self._fetch_each(_FetchRequest(mailbox, "(UID BODY.PEEK[])", remote_answers.map_bodies), uids)
+        if fetched.answers and fetched.refusal is None:
+            self.session.has_waited_in_vain = False
         return fetched
 
-    def _fetch_each(
-        self,
-        mailbox: RemoteMailbox,
-        uids: Sequence[int],
-        items: str,
-        read: Callable[[Sequence[Any]], dict[int, bytes]],
-    ) -> "_FetchResponses":
-        """Fetch data items of each message, and isolate the messages at which the server fails.
+    def _fetch_each(self, request: _FetchRequest[T], uids: Sequence[int]) -> FetchedItems[T]:
+        """Fetch data items of each message. If the server fails, ask in smaller groups to find the cause."""
+        fetched = FetchedItems[T]()
+        size = self.session.message_limit or UIDS_PER_COMMAND
+        groups = [uids[start : start + size] for start in reversed(range(0, len(uids), size))]
+        try:
+            while groups:
+                group = groups.pop()
+                error = self._fetch_group(request, group, fetched.answers)
+                if error is not None and len(group) == 1:
+                    self._retry_message(request, group[0], error, fetched)
+                elif rest := [uid for uid in group if uid not in fetched.answers]:
+                    # Servers answer in order, so the first message without an answer is the likely cause.
+                    half = len(rest) // 2 + 1
+                    groups += filter(None, (rest[half:], rest[1:half], rest[:1]))
+        except SoraError as refusal:
+            fetched.refusal = refusal
+        return fetched
 
-        If a server cannot read a message, it answers NO or closes the connection. The messages that it sent before are
-        kept. The others are requested again in smaller groups.
-        """
-        answers = _FetchResponses()
-        groups = [list(uids)] if uids else []
-        while groups:
-            some = groups.pop()
-            if self._failure_count >= FAILURES_MAX:
-                answers.skipped_uids += some
-                continue
-            lines, error = self._fetch_group(mailbox, some, items)
-            requested_uids = set(some)
-            came = {uid: data for uid, data in read(lines).items() if uid in requested_uids}
-            answers.answers |= came
-            rest = [uid for uid in some if uid not in came]
-            if came:
-                self._failure_count = 0
-            if error is None:
-                answers.missing_uids += rest
-            elif len(some) == 1 and rest:
-                answers.errors[rest[0]] = str(error)
-                self._failure_count += isinstance(error, RemoteHungUp)
-            elif rest:
-                # Servers answer in order. If some messages came, the first missing one is the likely cause.
-                cut = 1 if came else (len(rest) + 1) // 2
-                groups += [group for group in (rest[cut:], rest[:cut]) if group]
-        return answers
+    def _retry_message(
+        self, request: _FetchRequest[T], uid: int, error: RemoteRefused, fetched: FetchedItems[T]
+    ) -> None:
+        """Fetch a message again, or record it as damaged. Raises the error if the server sends no other one either."""
+        pauses = iter(RECONNECT_PAUSES)
+        is_damaged = isinstance(error, RemoteTooLarge)
+        while not is_damaged:
+            probes = [probe for probe in self._probe_uids if probe != uid][:_PROBES]
+            is_damaged = any(self._fetch_group(request, [probe], {}) is None for probe in probes)
+            is_last_attempt = not (is_damaged or self.session.wait_if_busy(str(error), pauses))
+            if is_last_attempt:
+                self.session.restart()
+            if (again := self._fetch_group(request, [uid], fetched.answers)) is None:
+                return
+            error = again
+            if is_last_attempt:
+                raise RemoteRefused(f"no further message can be fetched: {error}")
+        fetched.errors[uid] = str(error)
 
     def _fetch_group(
-        self, mailbox: RemoteMailbox, uids: Sequence[int], items: str
-    ) -> tuple[list[Any], SoraError | None]:
-        """Return the responses for some messages, and the error that ended the command, if any."""
-        came: list[Any] = []
+        self, request: _FetchRequest[T], uids: Sequence[int], answers: dict[int, T]
+    ) -> RemoteRefused | None:
+        """Add the answers for some messages to `answers`. Returns the reason if one is lacking."""
+        waiting = dict.fromkeys(uids)
 
-        def fetch(client: imaplib.IMAP4) -> list[Any]:
+        def fetch(client: imaplib.IMAP4) -> None:
+            lines: list[Any] = []
             try:
-                return _check_answer(client.uid("FETCH", ",".join(map(str, uids)), items))
-            except (imaplib.IMAP4.error, OSError):
-                # `imaplib` keeps these responses, and would return them with those of the next command.
-                came.extend(client.response("FETCH")[1])
-                raise
+                if waiting:
+                    _send_fetch(client, ",".join(map(str, waiting)), request.items, lines)
+            finally:
+                for uid, answer in request.parse(lines).items():
+                    if uid in waiting:
+                        del waiting[uid]
+                        answers[uid] = answer
+                        self.session.answer_count += 1
 
         try:
-            return self._run_query(fetch, within=mailbox, hangups_max=1 if len(uids) > 1 else 2), None
-        except (RemoteRefused, RemoteHungUp) as error:
-            if isinstance(error, RemoteHungUp):
-                self._wait(RECONNECT_PAUSES[0])
-            return came, error
+            self.session.run_query(fetch, within=request.mailbox, is_patient=False)
+            error = RemoteRefused(_SILENT_TEXT)
+        except RemoteRefused as refusal:
+            error = refusal
+        if answered := [uid for uid in uids if uid in answers][-1:]:
+            self._probe_uids = list(dict.fromkeys(answered + self._probe_uids))[: _PROBES + 1]
+        return error if waiting else None
 
 
-@attrs.define
-class _FetchResponses:
-    """The responses of the server for each message."""
-
-    answers: dict[int, bytes] = attrs.Factory(dict)
-    errors: dict[int, str] = attrs.Factory(dict)
-    missing_uids: list[int] = attrs.Factory(list)
-    """Messages without a response, although the command succeeded."""
-    skipped_uids: list[int] = attrs.Factory(list)
-    """Messages that were not requested."""
-
-
-def _make_responder(data: bytes, *, then: bytes = b"") -> Callable[[bytes], bytes]:
-    """Return a function that answers the first challenge of AUTHENTICATE with `data`, and later ones with `then`.
-
-    A server sends a second challenge if it rejects a token.
-    """
-    answers = iter((data,))
-    return lambda _: next(answers, then)
-
-
-def _describe_error(error: BaseException) -> str:
-    text = error.args[0] if error.args else type(error).__name__
-    if isinstance(error, OSError) and error.strerror:
-        text = error.strerror
-    text = text.decode("utf-8", "replace") if isinstance(text, bytes) else str(text)
-    text = re.sub(r"\Acommand: \w+ => ", "", text).replace("socket error: EOF", "without saying why")
-    return "".join(character if character.isprintable() else " " for character in text[:300])
-
-
-def _check_answer(answer: tuple[str, list[Any]]) -> list[Any]:
-    kind, data = answer
-    if kind != "OK":
-        raise imaplib.IMAP4.error(data[-1] if data else kind)
-    return data
+def _send_fetch(client: imaplib.IMAP4, uids: str, items: str, lines: list[Any]) -> None:
+    """Send UID FETCH, and add the responses to `lines`, also those that came before an error."""
+    try:
+        lines += check_answer(client.uid("FETCH", uids, items))
+    finally:
+        lines += client.response("FETCH")[1]
+        lines += map(remote_answers.convert_uidfetch, client.response("UIDFETCH")[1])

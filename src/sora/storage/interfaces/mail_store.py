@@ -36,6 +36,7 @@ from sora.storage.interfaces.descriptions import DescriptionStore
 from sora.storage.interfaces.domains import DomainLinkStore
 from sora.storage.interfaces.grants import GrantStore
 from sora.storage.interfaces.identities import IdentityStore
+from sora.storage.interfaces.import_progress import ImportProgressStore
 from sora.storage.interfaces.journal import JournalStore
 from sora.storage.interfaces.leases import LeaseStore
 from sora.storage.interfaces.mailbox_contents import MailboxContentReader
@@ -514,6 +515,7 @@ class MailStore(TransactionalStore, Protocol):
     quotas: QuotaStore
     sending_rights: SendingRightStore
     annotations: AnnotationStore
+    import_progress: ImportProgressStore
     text_indexes: TextIndexStore
     departures: Departures
     mailbox_contents: MailboxContentReader

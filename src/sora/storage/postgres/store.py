@@ -41,6 +41,7 @@ from sora.storage.postgres.mail.deleted_mail import PostgresDeletedMail
 from sora.storage.postgres.mail.deliveries import PostgresDeliveries
 from sora.storage.postgres.mail.departures import PostgresDepartures
 from sora.storage.postgres.mail.descriptions import PostgresDescriptions
+from sora.storage.postgres.mail.import_progress import PostgresImportProgress
 from sora.storage.postgres.mail.mailbox_contents import PostgresMailboxContents
 from sora.storage.postgres.mail.mailbox_events import PostgresMailboxEvents
 from sora.storage.postgres.mail.mailboxes import PostgresMailboxes
@@ -152,6 +153,7 @@ class PostgresStore(MailStore):
         self.deliveries = PostgresDeliveries(*parts)
         self.checks = PostgresChecks(*parts)
         self.annotations = PostgresAnnotations(*parts)
+        self.import_progress = PostgresImportProgress(*parts)
         self.text_indexes = PostgresTextIndexes(*parts)
         self.texts = PostgresTexts(*parts)
         self.mailbox_contents = PostgresMailboxContents(*parts)

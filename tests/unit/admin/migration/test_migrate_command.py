@@ -11,6 +11,7 @@ DOVEADM = """#!/bin/sh
 case "$*" in
 *"user nobody@example.com" | *"user {user}") printf 'field\\tvalue\\nhome\\t/home/user\\nmail\\tmdbox:~/mdbox\\n' ;;
 *"-f tab mailbox status"*) printf 'mailbox\\tmessages\\tvsize\\nINBOX\\t2\\t72\\nWork\\t1\\t36\\n' ;;
+*"config -n") ;;
 *) exit 64 ;;
 esac
 """
@@ -32,7 +33,8 @@ class DryRunTests(CliTestCase):
         self.create()
         result = self.admin(*self.words, "--user", USER)
         self.assertEqual(result.exit_code, 0, result.output)
-        self.assertEqual(result.stdout, f"{USER}: 3 messages (108 bytes) in 2 mailboxes copied\n")
+        self.assertIn("3 messages (108 bytes) in 2 mailboxes would be copied\n", result.stdout)
+        self.assertIn("messages: 3 at the source, 0 here, 0 left out, 3 missing\n", result.stdout)
         self.assertIn(f"note: {self.folder}/{USER}: Dovecot copies the mail there before", result.stderr)
 
     def test_dovecot_migration_reports_a_missing_target_account(self) -> None:

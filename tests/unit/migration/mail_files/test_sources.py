@@ -13,7 +13,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from sora.migration.mail_files.files import LEVELS_MAX, open_root
+from sora.migration.import_root import LEVELS_MAX, open_root
 from sora.migration.mail_files.reading import FileMessage, MailFiles, UnreadableFilePart
 from sora.migration.mail_files.sources import ImportSources
 from sora.migration.safe_files import PathUnreadable

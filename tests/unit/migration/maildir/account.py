@@ -13,10 +13,11 @@ from twisted.trial.unittest import SynchronousTestCase
 from sora.admin.migration.bulk_command import RunProgress
 from sora.config.model import Configuration
 from sora.mail.account_report import AccountReport
+from sora.mail.import_balance import BalanceLine
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.mail.reading.body_reader import CachedBodyReader
 from sora.migration.bulk_run import BulkRun
-from sora.migration.maildir import export_account, export_mailbox, import_account, import_mailbox
+from sora.migration.maildir import export_account, export_mailbox, import_account, import_options
 from sora.storage.interfaces.model import MailboxRow
 from tests.integration.admin.dovecot_maildir import MaildirBuilder
 from tests.support.blocking_store import BlockingStore
@@ -53,6 +54,17 @@ class AccountCase(SynchronousTestCase):
         found: MailboxRow = self.get_result(self.store.mailboxes.find(self.account.id, name))
         return found
 
+    def count_mail(self) -> dict[str, int]:
+        """Return the number of messages in each mailbox that has some."""
+        rows = self.get_result(self.store.mailboxes.read_listing(self.account.id)).mailboxes
+        return {row.name: row.messages for row in rows if row.messages}
+
+    def assert_balance(self, report: AccountReport, **messages: int) -> None:
+        """Check the numbers of messages in a balance, and that the verdict and the problems agree with them."""
+        balance, is_missing = report.open_balance(), "missing" in messages
+        self.assertEqual((balance.messages, balance.is_complete), (BalanceLine(**messages), not is_missing), report)
+        self.assertEqual(bool(report.problems), is_missing and not balance.is_dry_run, report)
+
     def make_run(self) -> BulkRun:
         """Return what a command has, without threads and processes."""
         make_reader = partial(CachedBodyReader, self.store.bodies, self.objects, clock=self.clock, memory_max=0)
@@ -72,7 +84,7 @@ class AccountCase(SynchronousTestCase):
     def import_maildir(self, **options: Any) -> AccountReport:
         """Import the Maildir."""
         report = AccountReport(ANN, str(self.made.path))
-        chosen = import_mailbox.ImportOptions(**{"size_max": 100_000} | options)
+        chosen = import_options.ImportOptions(**{"size_max": 100_000} | options)
         self.get_result(import_account.import_maildir(self.make_run(), chosen, report))
         return report
 

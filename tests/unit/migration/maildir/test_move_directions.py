@@ -4,7 +4,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from sora.migration.maildir.dovecot import DovecotMailLocation
-from sora.migration.maildir.import_mailbox import ImportOptions
+from sora.migration.maildir.import_options import ImportOptions
 from sora.migration.maildir.move_directions import MoveToDovecot, MoveTools
 from sora.migration.maildir.moves import AccountMoves, MovePlan
 from sora.migration.maildir.state_database import FILE_NAME, MaildirStateDatabase
@@ -24,6 +24,9 @@ class MoveBackTests(AccountCase):
         self.location = DovecotMailLocation(str(self.made.path), None, is_copy=True)
         dovecot: Any = SimpleNamespace(
             find_mail_location=lambda *_, **__: self.location,
+            list_scripts=lambda _: {},
+            find_active_path=lambda _: "",
+            list_sections=lambda _: [],
             count_mail=lambda _: (1, 1, 100),
             save_message=lambda _, mailbox, raw: self.saved.append((mailbox, raw)),
         )

@@ -1,142 +1,145 @@
-"""Tests of pulling an account from another IMAP server, including retries of unreadable messages."""
-
-from collections.abc import Sequence
-from datetime import UTC, datetime
-from typing import Any
+"""Tests of pulling an account: damaged and hidden messages, namespaces, views and their balance."""
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.mail.account_report import AccountReport
 from sora.migration.pull import pull_account
-from sora.migration.pull.pull_account import LATE_UID_GAP, AccountPull, PullOptions
-from sora.migration.pull.remote import (
-    NOT_ASKED_TEXT,
-    FetchedMessages,
-    FetchedSummaries,
-    RemoteHungUp,
-    RemoteMailboxStatus,
-)
-from sora.migration.pull.remote_answers import RemoteMailbox, RemoteMessageSummary
-from tests.unit.migration.maildir.account import ANN, AccountCase
+from sora.migration.pull.pull_mailbox import LATE_UID_GAP
+from tests.unit.migration.maildir.account import ANN
+from tests.unit.migration.pull.imap_service import OMIT, ImapService, ServiceCase, make_mail
 
-NOON = datetime(2026, 1, 5, 12, tzinfo=UTC)
+NOTICE = b"From: Microsoft Exchange Server\r\nSubject: Retrieval using the IMAP4 protocol failed: 1\r\n\r\n"
 
 
-class FakeRemoteServer:
-    """Another server, with the UIDs of each mailbox; it cannot read some messages, and gives up after `patience`."""
+class FailedMessageTests(ServiceCase):
+    """Messages that cannot be copied at once."""
 
-    has_gmail_labels = False
-
-    def __init__(self, **mailboxes: Sequence[int]) -> None:
-        self.uids = {name.encode(): list(uids) for name, uids in mailboxes.items()}
-        self.bad: set[int] = set()
-        self.patience = 99
-        self.closed = b""
-        self.size = 30
-
-    def list_subscribed(self) -> frozenset[bytes]:
-        return frozenset(self.uids)
-
-    def list_mailboxes(self) -> Any:
-        return [RemoteMailbox(name, "/", frozenset()) for name in self.uids], []
-
-    def open_mailbox(self, mailbox: RemoteMailbox) -> RemoteMailboxStatus:
-        if mailbox.wire_name == self.closed:
-            raise RemoteHungUp("it hung up")
-        uids = self.uids[mailbox.wire_name]
-        return RemoteMailboxStatus(7, max(uids, default=0) + 1, len(uids))
-
-    def fetch_new_summaries(self, mailbox: RemoteMailbox, uid_from: int) -> FetchedSummaries:
-        return self.fetch_summaries(mailbox, [uid for uid in self.uids[mailbox.wire_name] if uid >= uid_from])
-
-    def fetch_summaries(self, mailbox: RemoteMailbox, uids: Sequence[int]) -> FetchedSummaries:
-        remote_server = self.uids[mailbox.wire_name]
-        return FetchedSummaries(
-            [RemoteMessageSummary(uid, self.size, (), NOON) for uid in uids if uid in remote_server]
-        )
-
-    def fetch_flags(self, mailbox: RemoteMailbox, upto: int, since: int) -> dict[int, tuple[str, ...]]:
-        return {uid: () for uid in self.uids[mailbox.wire_name] if uid <= upto}
-
-    def fetch_messages(self, mailbox: RemoteMailbox, uids: Sequence[int]) -> FetchedMessages:
-        fetched = FetchedMessages()
-        for uid in uids:
-            if len(fetched.errors) >= self.patience:
-                fetched.skipped_uids.append(uid)
-            elif uid in self.bad:
-                fetched.errors[uid] = "it is damaged"
-            else:
-                fetched.bodies[uid] = b"Subject: %b %d\r\n\r\n" % (mailbox.wire_name, uid)
-        return fetched
-
-
-class PullCase(AccountCase):
-    """An account into which mail comes from elsewhere."""
-
-    def pull(self, remote_server: FakeRemoteServer, **options: Any) -> AccountReport:
-        """Pull once, and return the report."""
-        run = self.make_run()
-        importer = run.make_importer(self.account)
-        report = AccountReport(ANN, "ann at old.example")
-        chosen = PullOptions(**{"size_max": 1_000} | options)
-        self.get_result(AccountPull(run, importer, remote_server, chosen, report).pull_account())  # type: ignore[arg-type]
-        return report
-
-    def uids(self, name: str = "INBOX") -> list[int]:
-        """Return the UIDs of a mailbox here."""
-        opened = self.get_result(self.store.mailboxes.open(self.account.id, name, claim_recent=False))
-        return list(opened.columns.uids)
-
-
-class FailedMessageTests(PullCase):
-    """Messages that cannot be taken over at once."""
-
-    def test_import_from_an_imap_server_reports_damaged_messages_and_retries_them_next_time(self) -> None:
-        remote_server = FakeRemoteServer(INBOX=range(1, 6))
-        remote_server.bad = {2, 4}
+    def test_damaged_messages_are_named_and_retried_next_time(self) -> None:
+        service = ImapService(INBOX=range(1, 7))
+        faults = {1: "NO [UNAVAILABLE] damaged\x1b", 4: "* BYE failed", 5: OMIT}
+        service.body_fault = faults.get
+        named = [
+            "INBOX, UID 1: old.example says: [UNAVAILABLE] damaged ",
+            "INBOX, UID 4: old.example ended the connection: failed",
+            "INBOX, UID 5: the server lists it, and does not send it",
+        ]
         for messages in (3, 0):
-            report = self.pull(remote_server)
-            named = ["INBOX, UID 2: it is damaged", "INBOX, UID 4: it is damaged"]
-            self.assertEqual((report.messages, report.problems), (messages, named))
-        remote_server.bad = {4}
-        self.assertEqual(self.pull(remote_server).messages, 1)
-        remote_server.uids[b"INBOX"].remove(4)
-        self.assertEqual(self.pull(remote_server).problems, [])
-        self.assertEqual(len(self.uids()), 4)
+            self.assert_balance(report := self.pull(service), source=6, here=3, missing=3)
+            self.assertEqual((report.messages, report.problems, self.waits), (messages, named, []))
+        del faults[1], faults[5], service.mail["INBOX"][4]
+        self.assert_balance(self.pull(service), source=5, here=5)
 
-    def test_repeated_import_from_an_imap_server_postpones_the_messages_that_failed_before(self) -> None:
-        remote_server = FakeRemoteServer(INBOX=range(1, 11))
-        remote_server.bad, remote_server.patience = set(range(1, 7)), 3
-        report = self.pull(remote_server)
-        self.assertEqual((report.messages, report.problems[-1]), (0, f"INBOX, UIDs 4:10: {NOT_ASKED_TEXT}"))
-        self.assertEqual(self.pull(remote_server).problems[-1], f"INBOX, UIDs 7:10,1:3: {NOT_ASKED_TEXT}")
-        self.assertEqual(self.pull(remote_server).messages, 4)
+    def test_many_damaged_messages_do_not_keep_the_later_ones_back(self) -> None:
+        service = ImapService(INBOX=range(1, 41))
+        service.body_fault = lambda uid: "* BYE" if uid < 39 else None
+        self.assert_balance(self.pull(service), source=40, here=2, missing=38)
 
-    def test_import_from_an_imap_server_assigns_a_higher_uid_when_it_retries_a_failed_message(self) -> None:
-        remote_server = FakeRemoteServer(INBOX=range(1, 4))
-        remote_server.bad = {2}
-        self.pull(remote_server, preserve_uids=True)
-        remote_server.bad = set()
-        remote_server.uids[b"INBOX"].append(4)
-        self.pull(remote_server, preserve_uids=True)
-        self.assertEqual(self.uids(), [1, 3, 4, 5 + LATE_UID_GAP])
+    def test_retried_message_gets_a_uid_above_those_of_the_other_server(self) -> None:
+        service = ImapService(INBOX=range(1, 4))
+        service.body_fault = {2: "NO damaged"}.get
+        self.pull(service, preserve_uids=True)
+        self.pull(ImapService(INBOX=range(1, 5)), preserve_uids=True)
+        self.assertEqual(self.list_uids(), [1, 3, 4, 5 + LATE_UID_GAP])
 
-    def test_import_from_an_imap_server_fetches_a_skipped_message_after_the_size_limit_is_raised(self) -> None:
-        remote_server = FakeRemoteServer(INBOX=[1])
-        remote_server.size = 2_000
-        self.assertIn("2000 octets", self.pull(remote_server).problems[0])
-        self.assertEqual(self.pull(remote_server, size_max=3_000).messages, 1)
+    def test_large_message_is_fetched_after_the_size_limit_is_raised(self) -> None:
+        service = ImapService(INBOX=[1])
+        service.mail["INBOX"][1] = b"x" * 2_000
+        self.assertIn("30 octets", self.pull(service, size_max=20).problems[0])
+        self.assertEqual(service.sent, [])
+        self.assertIn("2000 octets", self.pull(service).problems[0])
+        self.assertEqual(self.pull(service, size_max=3_000).messages, 1)
 
-    def test_import_from_an_imap_server_continues_after_a_mailbox_that_cannot_be_opened(self) -> None:
-        remote_server = FakeRemoteServer(INBOX=[1], Work=[1])
-        remote_server.closed = b"INBOX"
-        report = self.pull(remote_server)
-        self.assertEqual((report.messages, report.problems), (1, ["INBOX: it hung up"]))
+    def test_only_the_message_whose_size_cannot_be_fetched_is_missing(self) -> None:
+        service = ImapService(INBOX=[4, 5, 6])
+        service.command_fault = lambda command: "NO unreadable" if "SIZE" in command and "5" in command else None
+        self.assert_balance(self.pull(service), source=3, here=2, missing=1)
 
-    def test_import_from_an_imap_server_merges_two_mailboxes_whose_names_decode_the_same(self) -> None:
-        remote_server = FakeRemoteServer(**{"Caf&AOk-": [1, 2], "Café": [1, 2]})
-        self.assertEqual(self.pull(remote_server).messages, 4)
-        self.assertEqual((self.pull(remote_server).messages, len(self.uids("Café"))), (0, 4))
+    def test_message_that_is_deleted_during_the_run_is_not_missing(self) -> None:
+        service = ImapService(INBOX=[1, 2])
+
+        def delete_second(uid: int) -> str | None:
+            service.mail["INBOX"].pop(2, None)
+            return OMIT if uid == 2 else None
+
+        service.body_fault = delete_second
+        self.assert_balance(self.pull(service), source=1, here=1)
+
+    def test_pull_continues_after_a_mailbox_that_cannot_be_opened(self) -> None:
+        service = ImapService(INBOX=[1], Work=[1])
+        service.command_fault = {'EXAMINE "INBOX"': "* BYE"}.get
+        self.assert_balance(self.pull(service), source=2, here=1, missing=1)
+
+    def test_exchanges_notice_is_left_out_of_a_calendar_and_is_missing_mail_elsewhere(self) -> None:
+        service = ImapService()
+        service.mail = {"INBOX": {1: NOTICE, 2: b"Received: by x\r\n" + NOTICE}, "Kalender": {1: NOTICE}}
+        self.assert_balance(self.pull(service), source=3, here=1, left_out=1, missing=1)
+
+
+class HiddenMailTests(ServiceCase):
+    """Servers that show only a part."""
+
+    def test_counted_messages_are_missing_until_the_server_shows_them(self) -> None:
+        service = ImapService(INBOX=range(1, 6))
+        service.hidden = {1, 2}
+        self.assert_balance(self.pull(service), source=5, here=3, missing=2)
+        service.hidden = {4}
+        self.assertEqual((self.pull(service, delete=True).deleted, self.count_mail()), (0, {"INBOX": 5}))
+
+    def test_pull_reads_past_a_message_limit(self) -> None:
+        for number, (more, refuses) in enumerate((("", False), ("", True), (" PARTIAL", True))):
+            service = ImapService(INBOX=range(1, 90, 10))
+            service.capabilities = f"MESSAGELIMIT=3 UIDONLY{more}"
+            service.answers_max, service.window, service.refuses_more = 3, 6, refuses
+            self.assert_balance(self.pull(service, f"user{number}"), source=9, here=9)
+        self.assertEqual(self.waits, [])
+
+    def test_full_mailbox_may_hide_mail_if_there_is_no_way_past_the_limit(self) -> None:
+        service = ImapService(INBOX=range(1, 9), Small=[1])
+        service.capabilities, service.answers_max, service.window = "MESSAGELIMIT=3", 3, 6
+        report = self.pull(service)
+        [remark] = report.remarks
+        self.assertIn("INBOX: the server shows 6 messages, and may hide older ones", remark)
+        self.assertFalse(report.open_balance().is_complete)
+
+    def test_dry_run_gives_the_balance_without_downloading(self) -> None:
+        self.pull(ImapService(INBOX=[1]))
+        service = ImapService(INBOX=[1, 2], Work=[1])
+        self.assert_balance(report := self.pull(service, dry_run=True), source=3, here=1, missing=2)
+        self.assertEqual(report.open_balance().verdict, "2 messages and 1 mailboxes exist only at the source.")
+        self.assertEqual((service.sent, self.count_mail()), ([], {"INBOX": 1}))
+
+
+class MailboxChoiceTests(ServiceCase):
+    """Which mailboxes are copied, and under which names."""
+
+    def test_other_namespaces_are_named_and_copied_only_on_request(self) -> None:
+        service = ImapService(**{name: [1] for name in ("INBOX", "INBOX.user", "user.bob", "News")})
+        service.separator, service.namespaces = ".", '(("INBOX." ".")) (("user." ".")) (("" "."))'
+        self.assert_balance(report := self.pull(service), source=4, here=2, left_out=2)
+        self.assertEqual(report.open_balance().omissions[0].places, ["user/bob", "News"])
+        self.assert_balance(self.pull(service, shared=True), source=4, here=4)
+        self.assertEqual(self.pull(service, delete=True).deleted, 0)
+
+    def test_views_bring_only_the_mail_that_no_other_mailbox_has(self) -> None:
+        service = ImapService(All=[3], Stars=[4], INBOX=[1, 2])
+        service.attributes = {"All": "\\All", "Stars": "\\Flagged"}
+        service.mail["All"] |= service.mail["INBOX"]
+        service.mail["Stars"] |= make_mail("All", [3])
+        self.assert_balance(self.pull(service), source=7, here=4, left_out=3)
+        self.assertEqual(self.count_mail(), {"INBOX": 2, "Archive": 1, "Stars": 1})
+        del service.mail["INBOX"][1]
+        self.pull(service, delete=True)
+        self.assertEqual(self.count_mail(), {"INBOX": 1, "Archive": 2, "Stars": 1})
+
+    def test_changed_name_is_reported(self) -> None:
+        service = ImapService(**{"INBOX": [], "a.b": [], "a.1/2": []})
+        service.separator = "."
+        self.assertEqual(self.pull(service).remarks, ["a.1/2: it is called a/1_2 here"])
+
+    def test_two_mailboxes_whose_names_decode_the_same_are_merged(self) -> None:
+        service = ImapService(**{"Caf&AOk-": [1, 2], "Café": [1, 2]})
+        self.assertEqual(self.pull(service).messages, 4)
+        self.assertEqual((self.pull(service).messages, self.count_mail()), (0, {"Café": 4}))
 
 
 class RepeatedReportTests(SynchronousTestCase):

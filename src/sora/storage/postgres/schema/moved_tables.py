@@ -91,6 +91,7 @@ MOVED_TABLES: Final = (
     MovedTable("vacations", AccountPart.VACATION),
     MovedTable("forwards", AccountPart.FORWARD),
     MovedTable("remembered", AccountPart.BOOKKEEPING),
+    MovedTable("import_progress", AccountPart.BOOKKEEPING, page=("page", 3)),
     MovedTable("share_notifications", AccountPart.RIGHTS),
     MovedTable("uploaded_blobs", AccountPart.SIGN_INS, object_column="object_key", has_large_rows=True),
     MovedTable("former_mailboxes", AccountPart.DELETED_MAIL),

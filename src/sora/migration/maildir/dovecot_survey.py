@@ -1,0 +1,151 @@
+"""Asks Dovecot for what a user has besides the Maildir: filter scripts, special uses and further namespaces.
+
+Everything here blocks.
+"""
+
+import os
+import re
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+import attrs
+
+from sora.mail.account_report import AccountReport
+from sora.mail.import_balance import VIEW_TEXT
+from sora.migration.import_root import open_root
+from sora.migration.maildir.dovecot import DoveadmLacksCommand, Dovecot, DovecotMailLocation, DovecotSection
+from sora.migration.maildir.folders import MaildirFolder, find_mailboxes
+from sora.migration.maildir.scripts import FoundScript, MaildirScript, find_scripts, read_active_script
+from sora.migration.safe_files import PathUnreadable, open_folder
+
+_SHARED_TEXT: Final = "mail of other users, which moves with them, or public, for `import-maildir --public`"
+_SERVER_SCRIPTS_TEXT: Final = "part of Dovecot's configuration"
+_ELSEWHERE_TEXT: Final = "it is in a namespace with another location: copy it with `pull --mailbox-filter`"
+_SERVER_SCRIPT_KEY: Final = re.compile(r"sieve_(?:before\d*|after\d*|default|global_path)")
+
+
+@attrs.frozen
+class DovecotSurvey:
+    """What Dovecot says of one user."""
+
+    dovecot: Dovecot
+    user: str
+    location: DovecotMailLocation
+
+    def read_scripts(self) -> list[FoundScript] | None:
+        """Return the user's filter scripts; None if neither Dovecot nor the home folder shows any."""
+        try:
+            names = self.dovecot.list_scripts(self.user)
+        except PathUnreadable as error:
+            # The command also fails for users who cannot have scripts, such as those without a home.
+            if not isinstance(error, DoveadmLacksCommand) and os.path.lexists(self.dovecot.find_active_path(self.user)):
+                return [("filter scripts", str(error))]
+            path = self.location.scripts_path
+            return None if path is None else list(find_scripts(Path(path)))
+        scripts: list[FoundScript] = []
+        for name, is_active in names.items():
+            try:
+                scripts.append(
+                    MaildirScript(name, self.dovecot.read_script(self.user, name), is_active, f"filter {name}")
+                )
+            except PathUnreadable as error:
+                scripts.append((f"filter {name}", str(error)))
+        return scripts if any(names.values()) else scripts + self._read_unlisted_script(list(names))
+
+    def _read_unlisted_script(self, taken_names: Sequence[str]) -> list[FoundScript]:
+        """Return a script in place of the link to the active one. Dovecot runs it, and does not list it."""
+        try:
+            path = self.dovecot.find_active_path(self.user)
+            if not os.path.isfile(path):
+                return []
+            # This opens the path without following links that the user can change.
+            with open_root(path) as root:
+                script = read_active_script(Path(path), root.descriptor)
+        except PathUnreadable as error:
+            return [("the active filter", str(error))]
+        while script.name in taken_names:
+            script = attrs.evolve(script, name=f"{script.name}_")
+        return [script]
+
+    def list_special_names(self) -> dict[str, list[str]]:
+        """Return the names, in lower case, to which Dovecot's configuration gives each special use."""
+        names: dict[str, list[str]] = {}
+        for mailbox in self.dovecot.list_sections("mailbox"):
+            for use in re.findall(r"\w+", mailbox.settings.get("special_use", "")):
+                spellings = (mailbox.name.lower(), mailbox.name.lower().replace(".", "/"))
+                names.setdefault(f"\\{use.capitalize()}", []).extend(spellings)
+        return names
+
+    def add_to_balance(self, report: AccountReport) -> None:
+        """Account for what the Maildir lacks, and name the mailboxes that Dovecot has renamed in its copy."""
+        self._add_server_scripts(report)
+        if not self.location.is_copy and len(self.dovecot.list_sections("namespace")) < 2:
+            return
+        try:
+            counts = self.dovecot.count_messages(self.user)
+            if any(namespace.is_shared for namespace in self.dovecot.list_sections("namespace")):
+                names = self.dovecot.list_mailboxes(self.user)
+                counts = {name: 0 for name in names if self._find_namespace(name).is_shared} | counts
+        except PathUnreadable as error:
+            report.add_doubt("Dovecot", f"its mailboxes cannot be counted: {error}")
+            return
+        balance, own_counts = report.open_balance(), {}
+        copied_messages, copied_mailboxes = balance.messages.source, balance.mailboxes.source
+        for name, count in counts.items():
+            settings = (namespace := self._find_namespace(name)).settings
+            place = settings.get("location") or settings.get("mail_driver", "") + settings.get("mail_path", "")
+            if name == "INBOX" or not settings or settings.get("inbox") == "yes":
+                own_counts[name.removeprefix(settings.get("prefix", ""))] = count
+                continue
+            balance.count_mailbox(count)
+            if namespace.is_shared:
+                balance.leave_out(name, _SHARED_TEXT, messages=count, mailboxes=1)
+            elif not place or place.startswith("virtual") or settings.get("alias_for"):
+                balance.leave_out(name, VIEW_TEXT, messages=count, mailboxes=1, has_other_copy=True)
+            elif count:
+                report.add_problem(name, _ELSEWHERE_TEXT)
+            else:
+                balance.leave_out(name, "empty, and in a namespace with another location", mailboxes=1)
+        if self.location.is_copy and balance.is_dry_run:
+            balance.messages.source += max(sum(own_counts.values()) - copied_messages, 0)
+            balance.mailboxes.source += max(len(own_counts) - copied_mailboxes, 0)
+            if copied_mailboxes:
+                report.add_doubt(self.location.maildir, "a dry run does not renew this copy, and compares only numbers")
+        elif self.location.is_copy:
+            self._report_changed_names(report, list(own_counts))
+
+    def _add_server_scripts(self, report: AccountReport) -> None:
+        balance = report.open_balance()
+        names = [
+            key
+            for section in self.dovecot.list_sections("plugin")
+            for key, value in section.settings.items()
+            if value and _SERVER_SCRIPT_KEY.fullmatch(key)
+        ]
+        sections = self.dovecot.list_sections("sieve_script")
+        names += [one.name for one in sections if one.settings.get("type") in ("before", "after", "default")]
+        if balance.scripts is not None:
+            balance.scripts.source += len(names)
+        for name in names:
+            balance.leave_out(name, _SERVER_SCRIPTS_TEXT, scripts=1)
+
+    def _find_namespace(self, mailbox: str) -> DovecotSection:
+        found, length = DovecotSection("namespace", ""), -1
+        for namespace in self.dovecot.list_sections("namespace"):
+            prefix = namespace.fixed_prefix
+            if (mailbox + prefix[-1:]).startswith(prefix) and len(prefix) > length:
+                found, length = namespace, len(prefix)
+        return found
+
+    def _report_changed_names(self, report: AccountReport, names: Sequence[str]) -> None:
+        with open_folder(self.location.maildir) as root:
+            copied = {folder.name for folder in find_mailboxes(root) if isinstance(folder, MaildirFolder)}
+        separator = self._find_namespace("INBOX").settings.get("separator") or "/"
+        changed = {re.sub(r"\W", "_", name): name for name in copied.difference(names)}
+        for name in names:
+            if copied.isdisjoint((name, name.replace(separator, "/"), name.replace(".", "/"))):
+                local_name = changed.get(re.sub(r"\W", "_", name))
+                report.add_remark(
+                    name, f"it is called {local_name} here" if local_name else "it is new, or has another name here"
+                )

@@ -1,0 +1,57 @@
+"""The options of an import from a Maildir."""
+
+from collections.abc import Sequence
+from datetime import datetime
+
+import attrs
+
+from sora.migration.maildir import unique_ids
+from sora.migration.maildir.scripts import FoundScript
+
+
+@attrs.frozen(kw_only=True)
+class ImportOptions:
+    """What to import, and how."""
+
+    size_max: int
+    patterns: tuple[str, ...] = ()
+    """Patterns for mailbox names, in which `*` matches anything. Empty: all mailboxes."""
+    prefix: str = ""
+    """Added in front of all names except INBOX: the prefix of the other server's namespace."""
+    special_uses: dict[str, str] = attrs.Factory(dict)
+    """Mailboxes by special use, for names that do not show it."""
+    special_names: dict[str, list[str]] = attrs.Factory(dict)
+    """The names, in lower case, that the other server has for each special use. They precede the usual ones."""
+    public: bool = False
+    """Whether the folder is the root of a public namespace, which has no INBOX."""
+    sieve_path: str | None = None
+    """The path of the filter scripts; None: there are none."""
+    scripts: Sequence[FoundScript] | None = None
+    """The filter scripts, if the other server was asked for them."""
+    preserve_uids: bool = False
+    dry_run: bool = False
+    clean: bool = False
+    """Whether to delete the recorded state after the import."""
+    again: bool = False
+    """Whether to compare all messages with the account's, regardless of the recorded state."""
+    delete: bool = False
+    """Whether to delete imported messages that the Maildir no longer has."""
+    is_part_of_move: bool = False
+    """Whether the import is part of a move. This determines `waits_for_uids` and `is_after_move`."""
+    subscribed: bool = False
+    """Whether to subscribe to created mailboxes."""
+    waits_for_uids: bool = False
+    """Whether messages without a UID wait for the next run, so that Dovecot can assign their UIDs."""
+    is_after_move: bool = False
+    """Whether the account has moved to sora. Then only messages that arrived in the Maildir since are imported."""
+    since: datetime | None = None
+    until: datetime | None = None
+    """Only messages that arrived between `since` (inclusive) and `until` (exclusive) are imported."""
+    make_unique_id: unique_ids.UniqueIdMaker | None = None
+    """Makes the POP3 unique ids of messages. None: the UID list of the Maildir names the format."""
+
+    def includes_date(self, arrived: float) -> bool:
+        """Tell whether a message with this arrival time, in epoch seconds, is to be imported."""
+        return (self.since is None or arrived >= self.since.timestamp()) and (
+            self.until is None or arrived < self.until.timestamp()
+        )
