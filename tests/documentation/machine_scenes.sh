@@ -52,7 +52,7 @@ install_programs() {
             systemd-run --setenv=S3_IGNORE_SUBDOMAIN_BUCKETNAME=true --setenv=MOTO_S3_CUSTOM_ENDPOINTS=https://s3.example.org \
                 /opt/s3/bin/moto_server --host 10.0.0.2 --port 443 --ssl-cert /srv/others.pem --ssl-key /srv/others.key ;;
         mail)
-            install_packages exim4-daemon-heavy git make postgresql python3-aiosmtpd python3-dkim
+            install_packages dns-root-data exim4-daemon-heavy git make postgresql python3-aiosmtpd python3-dkim
             install_packages --download-only ./dist/sora_*.deb postfix postsrsd redis-server rspamd ;;
         new)
             install_packages ./dist/sora_*.deb postfix
