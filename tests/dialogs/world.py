@@ -348,6 +348,7 @@ def event_runner(scene: ServerSetup) -> EventRunner:
             shared.sharing,
             scene.appender,
             scripts=store.scripts,
+            identities=store.identities,
             redirects=RedirectRules(store.scripts),
             hostname=HOSTNAME,
         ),

@@ -6,20 +6,14 @@ from typing import Final
 
 from sora.core.errors import SoraError
 from sora.mail.filtering.automatic_messages import DeliveryFailure, is_delay_report_wanted, is_failure_report_wanted
+from sora.mail.filtering.report_texts import ENGLISH
 from sora.storage.interfaces.mail_store import BodyReader
 from sora.storage.interfaces.outbox import OutgoingMessage, OutgoingQueue
 
 DELAY_CHECK_INTERVAL: Final = 3_600.0
 """Seconds of running time. Two checks must find a message, so that a relay that starts late causes no report."""
-_HOLD: Final = DeliveryFailure(
-    "The server was restored, and cannot tell whether this message had already been sent or cancelled."
-    " Its operator may still send it by hand, so ask before you send it again.",
-    "5.3.0",
-)
-_DELAY: Final = DeliveryFailure(
-    "It has waited for more than an hour, perhaps for other recipients too. The operator of this server can see why.",
-    "4.0.0",
-)
+_HOLD: Final = DeliveryFailure(ENGLISH.hold_reason, "5.3.0")
+_DELAY: Final = DeliveryFailure(ENGLISH.delay_reason, "4.0.0")
 
 
 class WaitingMailReporter:

@@ -192,6 +192,7 @@ class ProcessServices:
                 shared.sharing,
                 self.appender,
                 scripts=store.scripts,
+                identities=store.identities,
                 redirects=self._redirect_rules,
                 hostname=hostname,
                 has_relay=bool(configuration.relay.type),

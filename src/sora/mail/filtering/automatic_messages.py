@@ -17,6 +17,7 @@ from sora.core import address as addresses
 from sora.core.errors import AddressInvalid
 from sora.core.limits import ENVELOPE_FIELD_MAX
 from sora.core.value import value
+from sora.mail.filtering.report_texts import REPORT_TEXTS, find_author_language
 from sora.mail.filtering.script_facts import is_marked_as_spam
 from sora.mime import compose, references
 from sora.mime.addresses import parse_addresses
@@ -145,16 +146,28 @@ def _get_first_value(message: ScriptMessage, name: str) -> str:
     return next(iter(message.get_texts(name)), "")
 
 
+def _write_named_address(field: str, name: str, address: str) -> bytes:
+    if name:
+        return compose.write_group_field(field, [(None, [(name, address)])])
+    return compose.write_address_field(field, address)
+
+
 def _write_common_fields(
-    *, sender: str, to: str, subject: str, submitted: str, now: datetime, host: str, to_name: str = ""
+    *,
+    sender: str,
+    to: str,
+    subject: str,
+    submitted: str,
+    now: datetime,
+    host: str,
+    to_name: str = "",
+    sender_name: str = "",
 ) -> list[bytes]:
     """Return the header fields that all automatic messages have."""
     return [
         compose.write_text_field("Auto-Submitted", submitted),
-        compose.write_address_field("From", sender),
-        compose.write_group_field("To", [(None, [(to_name, to)])])
-        if to_name
-        else compose.write_address_field("To", to),
+        _write_named_address("From", sender_name, sender),
+        _write_named_address("To", to_name, to),
         compose.write_text_field("Subject", " ".join(subject[: 2 * _SUBJECT_MAX].split())[:_SUBJECT_MAX]),
         compose.write_text_field("Date", format_datetime(now)),
         compose.write_text_field("Message-ID", f"<{secrets.token_hex(16)}@{host}>"),
@@ -190,7 +203,14 @@ def _find_author_name(message: ScriptMessage, address: str) -> str:
 
 
 def write_vacation_reply(
-    action: VacationAction, message: ScriptMessage, *, sender: str, to: str, now: datetime, host: str
+    action: VacationAction,
+    message: ScriptMessage,
+    *,
+    sender: str,
+    to: str,
+    now: datetime,
+    host: str,
+    sender_name: str = "",
 ) -> bytes:
     """Write an automatic answer (RFC 5230 5)."""
     about = _get_first_value(message, "subject")
@@ -203,6 +223,7 @@ def write_vacation_reply(
         now=now,
         host=host,
         to_name=_find_author_name(message, to),
+        sender_name=" ".join(sender_name.split())[:_SUBJECT_MAX],
     )
     fields.append(b"X-Auto-Response-Suppress: All\r\n")
     fields += _write_thread_fields(message)
@@ -345,27 +366,36 @@ def write_report(
     """
     mail, trouble = _hide_forward_target(mail, trouble)
     boundary = f"report-{secrets.token_hex(16)}"
+    message = ScriptMessage(content[:RETURNED_MESSAGE_MAX])
+    # The reader of a report about a forward need not be the author.
+    language = find_author_language(message) if mail.reason is OutgoingReason.SUBMISSION else "en"
+    words = REPORT_TEXTS[language]
+    subject = " ".join(_get_first_value(message, "subject")[:_SUBJECT_MAX].split())
+    title = words.failed_subject if is_final else words.delayed_subject
+    about = (
+        compose.write_text_field("Subject", f"{title}: {subject}" if subject else title),
+        *_write_thread_fields(message),
+    )
     head = (
         f"From: Mail Delivery System <postmaster@{host}>",
         f"To: <{mail.sender}>",
-        f"Subject: {'Undelivered mail returned to sender' if is_final else 'Delayed mail'}",
+        b"".join(about).decode().removesuffix("\r\n"),
         f"Date: {format_datetime(now)}",
         f"Message-ID: <{secrets.token_hex(16)}@{host}>",
         "Auto-Submitted: auto-replied",
         "MIME-Version: 1.0",
+        f"Content-Language: {language}",
         f'Content-Type: multipart/report; report-type=delivery-status; boundary="{boundary}"',
         "",
     )
     text = (
-        f"This is the mail system at {host}.",
+        words.greeting.format(host=host),
         "",
-        f"Your message could not be delivered to <{mail.recipient}>. It will not be tried again."
-        if is_final
-        else f"Your message could not be delivered to <{mail.recipient}> yet. Delivery is still being tried.",
+        (words.failed if is_final else words.delayed).format(recipient=mail.recipient),
         "",
-        f"    {trouble.text}",
+        f"    {words.translate_reason(trouble.text)}",
         "",
-        *_describe_submission(mail, content),
+        *((words.subject.format(subject=subject), "") if subject else ()),
     )
     parts = (
         _write_part("text/plain; charset=utf-8", _join_lines(text)),
@@ -384,12 +414,6 @@ def write_report(
         recipient=mail.sender,
         head=_join_lines(head) + body,
     )
-
-
-def _describe_submission(mail: OutgoingMessage, content: bytes) -> tuple[str, ...]:
-    """Return lines that tell the author which message is meant. Mail programs show its header only as an attachment."""
-    subject = _get_first_value(ScriptMessage(content), "subject") if mail.reason is OutgoingReason.SUBMISSION else ""
-    return (f"Its subject: {' '.join(subject[:_SUBJECT_MAX].split())}", "") if subject else ()
 
 
 def _hide_forward_target(mail: OutgoingMessage, trouble: DeliveryFailure) -> tuple[OutgoingMessage, DeliveryFailure]:

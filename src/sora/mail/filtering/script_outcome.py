@@ -56,6 +56,7 @@ from sora.sieve.message import ScriptMessage, parse_mail_addresses, read_field_n
 from sora.sieve.replies import parse_mailto
 from sora.sieve.run import ScriptResult
 from sora.storage.interfaces.accounts import AccountStore, RecipientRow
+from sora.storage.interfaces.identities import IdentityStore
 from sora.storage.interfaces.mail_store import MailboxStore
 from sora.storage.interfaces.model import MailboxByName, NewMailbox
 from sora.storage.interfaces.outbox import NewOutgoing, OutgoingReason, RememberedKey
@@ -89,6 +90,7 @@ class ScriptOutcomes:
         appender: Appender,
         *,
         scripts: ScriptStore,
+        identities: IdentityStore,
         redirects: RedirectRules,
         hostname: str,
         has_relay: bool = True,
@@ -102,6 +104,7 @@ class ScriptOutcomes:
         self._sharing = sharing
         self._appender = appender
         self._scripts = scripts
+        self._identities = identities
         self._redirects = redirects
         self._hostname = hostname
         self._has_relay = has_relay
@@ -381,8 +384,9 @@ class ScriptOutcomes:
         key = make_remembered_key("vacation", action.handle, normalize_address(to))
         once = RememberedKey(recipient.account, key, float(action.seconds)) if action.seconds else None
         sender = addressee if action.sender is None else await self._choose_sender(recipient, action.sender)
+        name = await self._find_sender_name(recipient, sender)
         written = automatic_messages.write_vacation_reply(
-            action, message, sender=sender, to=to, now=self._now().astimezone(), host=self._hostname
+            action, message, sender=sender, sender_name=name, to=to, now=self._now().astimezone(), host=self._hostname
         )
         if action.copy is not None:
             if once is not None and await self._scripts.find_remembered_keys(recipient.account, [key]):
@@ -390,6 +394,12 @@ class ScriptOutcomes:
             copy = await self._appender.describe_message(written)
             filed.append(await self._file_copy(recipient, action.copy, action.copy_flags, copy))
         sending.append(self._make_message(arrival, OutgoingReason.VACATION, to, written, once=once))
+
+    async def _find_sender_name(self, recipient: RecipientRow, sender: str) -> str:
+        """Return the name under which the user writes from a bare address. An alias does not tell the main name."""
+        identities = await self._identities.list_identities(recipient.account)
+        names = (one.settings.name for one in identities if one.address.lower() == sender.lower())
+        return next(filter(None, names), "")
 
     async def _find_addressee(
         self, arrival: ArrivalInfo, action: actions.VacationAction, message: ScriptMessage

@@ -78,6 +78,7 @@ class FilingCase(DeliverCase):
                 sharing,
                 self.appender,
                 scripts=store.scripts,
+                identities=store.identities,
                 redirects=RedirectRules(store.scripts, **(redirects or {})),
                 hostname="mx.example.org",
                 has_relay=sends,

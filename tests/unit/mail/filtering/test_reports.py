@@ -7,6 +7,7 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.mail.filtering.automatic_messages import DeliveryFailure, write_report
+from sora.mail.filtering.report_texts import ENGLISH, REPORT_TEXTS
 from sora.storage.interfaces.outbox import DsnOptions, OutboxState, OutgoingMessage, OutgoingReason
 
 NOW = datetime(2026, 5, 4, tzinfo=UTC)
@@ -40,6 +41,29 @@ class ReportTests(SynchronousTestCase):
         )
         self.raw = write_report(mail, content, trouble, host="mx.example.org", now=NOW).head
         return list(message_from_bytes(self.raw, policy=policy.default).iter_parts())  # type: ignore[attr-defined]
+
+    def test_report_names_the_subject_and_refers_to_the_message(self) -> None:
+        self.parts(b"Subject: =?utf-8?q?Gr=C3=BC=C3=9Fe=0ABcc:_x?=\r\nMessage-ID: <2@x>\r\nReferences: <1@x>\r\n\r\n")
+        report = message_from_bytes(self.raw, policy=policy.default)
+        self.assertEqual(report["subject"], "Undelivered mail returned to sender: Grüße Bcc: x")
+        self.assertEqual((report["in-reply-to"], report["references"]), ("<2@x>", "<1@x> <2@x>"))
+        self.assertTrue(self.raw.isascii())
+
+    def test_report_has_the_first_known_language_that_the_message_names(self) -> None:
+        for fields, words in (
+            (b"Accept-Language: ja, DE-ch;q=0.8\r\nContent-Language: fr", "nicht zugestellt"),
+            (b"Content-Language: fr-FR", "Votre message"),
+            (b"Content-Language: ja", "Your message"),
+        ):
+            self.assertIn(words, self.parts(fields + b"\r\n\r\n")[0].get_content())
+
+    def test_every_language_names_recipient_subject_and_reason_and_keeps_the_status_english(self) -> None:
+        for language, words in REPORT_TEXTS.items():
+            content = f"Accept-Language: {language}\r\nSubject: {{Tea}}\r\n\r\n".encode()
+            text, status, _ = self.parts(content, trouble=DeliveryFailure(ENGLISH.hold_reason, "5.3.0"))
+            for wanted in ("<b@example.net>", "{Tea}", words.hold_reason):
+                self.assertIn(wanted, text.get_content())
+            self.assertIn("restored", status.get_payload()[1]["diagnostic-code"])
 
     def test_bounce_escapes_non_ascii_addresses_in_its_delivery_status_part(self) -> None:
         _, status, _ = self.parts(

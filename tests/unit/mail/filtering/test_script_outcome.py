@@ -15,6 +15,7 @@ from sora.mail.reading.part_reader import run_at_once
 from sora.mime.originators import read_originators
 from sora.sieve.compile import compile_script
 from sora.storage.interfaces.accounts import AccountStatus
+from sora.storage.interfaces.identities import IdentitySettings, make_address_id
 from sora.storage.interfaces.outbox import OutgoingMessage, OutgoingReason
 from tests.support.uncached_reader import UncachedBodyReader
 from tests.unit.mail.filtering.filing_case import ANN, MAIL, FilingCase
@@ -172,6 +173,14 @@ class AnswerTests(ScriptMailCase):
             [reply] = self.deliver(raw, sender=sender)
             [to] = parse_queued_mail(reply)["to"].addresses
             self.assertEqual((to.display_name, to.addr_spec), (name, sender))
+
+    def test_vacation_reply_has_the_name_of_the_identity_from_which_it_comes(self) -> None:
+        settings = IdentitySettings(name="Müller, Ann")
+        self.successResultOf(self.store.identities.set_identity(self.owner, make_address_id(ANN), settings))
+        for address, name in ((ANN, "Müller, Ann"), ("alias@example.org", "")):
+            [reply] = self.deliver(MAIL.replace(b"To: a@example.org", f"To: {address}".encode()))
+            [author] = parse_queued_mail(reply)["from"].addresses
+            self.assertEqual((author.display_name, author.addr_spec), (name, address))
 
     def test_vacation_does_not_reply_to_the_account_itself(self) -> None:
         self.assertFalse(self.is_answered(MAIL, sender="alias+x@example.org"))
