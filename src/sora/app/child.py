@@ -18,7 +18,7 @@ from twisted.logger import Logger, globalLogBeginner
 from sora import aio
 from sora.aio import Reactor, SharedResult
 from sora.app import control_requests
-from sora.app.demo.settings import has_trial_settings
+from sora.app.demo.settings import has_trial_settings, shorten_trial_log
 from sora.app.hostname import find_hostname
 from sora.app.monitoring.process_metrics import ProcessFigures
 from sora.app.processes import memory_tuning, process_channel
@@ -182,6 +182,7 @@ class ChildServer:
 
     async def _start_services(self, orders: process_channel.ChildOrders) -> None:
         server_log.apply_settings(orders.configuration.logging, find_hostname(orders.configuration))
+        shorten_trial_log(orders.configuration)
         server_log.start_threads()
         server_log.log_settings.slot = orders.slot
         globalLogBeginner.beginLoggingTo([server_log.observer()], redirectStandardIO=False)

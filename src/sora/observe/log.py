@@ -69,6 +69,8 @@ class LogSettings:
     """Whether debug lines are written; hot paths check this before they build one."""
     shows_info: bool = True
     """Whether info lines are written."""
+    info_events: frozenset[str] | None = None
+    """The only events that are written below the level `warn`; None: all."""
     has_threads: bool = False
     """Whether writers use threads yet."""
 
@@ -186,6 +188,8 @@ def make_record(event: dict[str, Any]) -> LogRecord | None:
     failure = event.get("log_failure")
     # Libraries may log a value with the key `event`, too.
     name = event.get("event", "") if event.get("log_namespace", "").startswith("sora.") else ""
+    if log_settings.info_events is not None and level < LogLevel.warn and name not in log_settings.info_events:
+        return None
     return LogRecord(
         time=event.get("log_time", 0.0),
         level=level.name,

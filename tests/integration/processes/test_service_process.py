@@ -43,7 +43,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         self.assertIn("demo-password", run("/bin/sh", "-c", look).stdout)
         [(_, data)] = self.inbox()
         self.assertIn(b"It works", data)
-        self.assertIn(b"From: you@example.org\r\nTo: demo@example.org\r\n", data)
+        self.assertIn(b"From: ben@example.org\r\nTo: demo@example.org\r\n", data)
         run("/bin/sh", "-c", deliver)
         (_, first), (_, second) = self.inbox()
         self.assertEqual(first, data)

@@ -75,6 +75,8 @@ class TrialTests(ProcessTests):
             for command in commands
         )
         self.assertIn("It works", by_imap)
+        self.wait_for_log("event=message")
+        self.assertNotIn("event=signed-in", self.log.read_text())
         self.assertEqual(by_pop3.split(), by_imap.split())
         self.assertRegex(self.log.read_text().splitlines()[0], "using the built-in configuration.* --config FILE")
 
@@ -86,6 +88,8 @@ class TrialTests(ProcessTests):
         with urllib.request.urlopen(link, timeout=LIMIT) as page:
             self.assertEqual(page.headers.get_content_type(), "text/html")
         demo = self.sign_in(DEMO, ports["http"])
+        samples = demo.call("Email/get", ids=demo.call("Email/query")["ids"], properties=["from"])["list"]
+        self.assertEqual({one["from"][0]["email"] for one in samples}, {DEMO, "ben@example.org"})
         self.send_at_once(demo, ["ben@example.org", "ann@example.net"])
         self.assertEqual(len(self.wait_for_mail(self.sign_in("ben@example.org", ports["http"]), "Lunch")), 1)
         self.assertEqual(len(self.wait_for_mail(demo, "tried")), 1)

@@ -10,7 +10,7 @@ from typing import Final, Protocol
 import attrs
 
 from sora.app.demo.messages import store_demo_messages, store_team_message
-from sora.app.demo.settings import has_trial_settings
+from sora.app.demo.settings import has_trial_settings, shorten_trial_log
 from sora.config.auth import AuthSection
 from sora.config.model import Configuration
 from sora.config.servers import HTTP_API, USER_API
@@ -68,6 +68,7 @@ def print_demo_commands(configuration: Configuration, addresses: ServerAddresses
     """Print the commands to try next, if the embedded defaults are used and the demonstration account exists."""
     file = _get_password_path(configuration)
     if _uses_embedded_defaults(configuration) and file.exists():
+        shorten_trial_log(configuration)
         _print_commands(configuration, addresses, file)
 
 
@@ -108,9 +109,10 @@ def _print_commands(configuration: Configuration, addresses: ServerAddresses, fi
     if lmtp is None or imap is None:
         return
     # Equal messages are stored once, so each message contains its time.
-    mail = f"f'From: you@example.org\\nTo: {DEMO_ADDRESS}\\nSubject: hello\\n\\nIt works, at {{time.time()}}.'"
+    mail = f"f'From: {COLLEAGUE_ADDRESS}\\nTo: {DEMO_ADDRESS}\\nSubject: hello\\n\\nIt works, at {{time.time()}}.'"
     host, port = lmtp.host or "127.0.0.1", lmtp.port
-    send = f"import smtplib, time; smtplib.LMTP('{host}', {port}).sendmail('you@example.org', '{DEMO_ADDRESS}', {mail})"
+    envelope = f"'{COLLEAGUE_ADDRESS}', '{DEMO_ADDRESS}'"
+    send = f"import smtplib, time; smtplib.LMTP('{host}', {port}).sendmail({envelope}, {mail})"
     lines = (
         "",
         *_list_link_lines(configuration, addresses, file),

@@ -3,6 +3,7 @@
 from datetime import UTC, datetime, timedelta
 from email.message import EmailMessage
 from email.utils import format_datetime
+from importlib.resources import files
 from typing import Final
 
 import attrs
@@ -16,7 +17,9 @@ from sora.storage.interfaces.model import MailboxByName, NewBody, NewMessage
 
 _DOMAIN: Final = "example.org"
 _DEMO: Final = f"Demo <demo@{_DOMAIN}>"
-_ANN: Final = "Ann <ann@example.net>"
+_BEN_ADDRESS: Final = f"ben@{_DOMAIN}"
+"""The sender of all samples, because only the accounts of this server can get an answer."""
+_BEN: Final = f"Ben <{_BEN_ADDRESS}>"
 _WELCOME: Final = """\
 <p>This is the webmail of your new mail store. You can read, move and search mail here, and so can every other mail
 program: by IMAP, POP3 or JMAP.</p>
@@ -32,9 +35,9 @@ other addresses comes back, because nothing leaves this computer.</li>
 _NEWSLETTER: Final = """\
 <table width="560" bgcolor="#f3f7f1" cellpadding="24"><tr><td>
 <h1 style="font-family: Georgia, serif; color: #2c5f34">The Garden Letter</h1>
-<img src="https://garden.example.com/roses.jpg" alt="Roses in the morning" width="512" height="180">
+<img src="cid:roses@example.org" alt="Roses in the morning" width="512" height="180">
 <p>The roses are back. This week: how to prune them, when to water, and a recipe for the first rhubarb.</p>
-<p><a href="https://garden.example.com/roses" style="color: #2c5f34">Read more</a></p>
+<p><a href="mailto:ben@example.org?subject=Rhubarb" style="color: #2c5f34">Ask for the recipe</a></p>
 </td></tr></table>
 """
 _EVENT: Final = """\
@@ -49,7 +52,7 @@ DTSTART:{start}
 DURATION:PT3H
 SUMMARY:Garden day
 LOCATION:Community garden\\, gate 2
-ORGANIZER;CN=Ann:mailto:ann@example.net
+ORGANIZER;CN=Ben:mailto:ben@example.org
 ATTENDEE;CN=Demo;PARTSTAT=NEEDS-ACTION:mailto:demo@example.org
 END:VEVENT
 END:VCALENDAR
@@ -66,9 +69,9 @@ class _Sample:
     is_read: bool = False
 
 
-def _make_message(id: str, subject: str, text: str, *, sender: str = _ANN, answers: str = "") -> EmailMessage:
+def _make_message(id: str, subject: str, text: str, *, sender: str = _BEN, answers: str = "") -> EmailMessage:
     message = EmailMessage()
-    message["From"], message["To"] = sender, _ANN if sender == _DEMO else _DEMO
+    message["From"], message["To"] = sender, _BEN if sender == _DEMO else _DEMO
     message["Subject"] = subject
     message["Message-ID"] = f"<{id}@{_DOMAIN}>"
     if answers:
@@ -78,11 +81,11 @@ def _make_message(id: str, subject: str, text: str, *, sender: str = _ANN, answe
 
 
 def _make_samples(now: datetime) -> list[_Sample]:
-    first = _make_message("walk-1", "A walk on Sunday?", "Hi,\n\nshall we walk around the lake on Sunday?\n\nAnn\n")
+    first = _make_message("walk-1", "A walk on Sunday?", "Hi,\n\nshall we walk around the lake on Sunday?\n\nBen\n")
     second = _make_message(
         "walk-2",
         "Re: A walk on Sunday?",
-        "Gladly! At ten at the bridge?\n\nAnn wrote:\n> Hi,\n>\n> shall we walk around the lake?\n",
+        "Gladly! At ten at the bridge?\n\nBen wrote:\n> Hi,\n>\n> shall we walk around the lake?\n",
         sender=_DEMO,
         answers="walk-1",
     )
@@ -96,16 +99,19 @@ def _make_samples(now: datetime) -> list[_Sample]:
         "garden-letter",
         "The roses are back",
         "The roses are back.\n",
-        sender="The Garden Letter <news@garden.example.com>",
+        sender=f"The Garden Letter <{_BEN_ADDRESS}>",
     )
     letter.add_alternative(_NEWSLETTER, subtype="html")
-    letter["List-Id"] = "<letter.garden.example.com>"
-    letter["List-Unsubscribe"] = "<https://garden.example.com/unsubscribe>"
+    roses = files(__package__).joinpath("roses.png").read_bytes()
+    *_, formatted = letter.iter_parts()
+    formatted.add_related(roses, "image", "png", cid=f"<roses@{_DOMAIN}>", filename="roses.png", disposition="inline")
+    letter["List-Id"] = f"<garden-letter.{_DOMAIN}>"
+    letter["List-Unsubscribe"] = f"<mailto:{_BEN_ADDRESS}?subject=Unsubscribe>"
     event = _make_message("garden-day", "Invitation: Garden day", "Bring gloves, if you have some.\n")
     start = (now + timedelta(days=9)).replace(hour=9, minute=0, second=0)
     times = {"now": f"{now:%Y%m%dT%H%M%SZ}", "start": f"{start:%Y%m%dT%H%M%SZ}"}
     event.add_alternative(_EVENT.format(**times), subtype="calendar", params={"method": "REQUEST"})
-    welcome = _make_message("welcome", "Welcome to sora", "This is sora's webmail.\n", sender=f"sora <sora@{_DOMAIN}>")
+    welcome = _make_message("welcome", "Welcome to sora", "This is sora's webmail.\n")
     welcome.add_alternative(_WELCOME, subtype="html")
     return [
         _Sample(first, timedelta(days=2, hours=3), is_read=True),
@@ -124,8 +130,8 @@ async def store_demo_messages(store: MailStore, account: AccountId) -> None:
 
 
 async def store_team_message(store: MailStore, team: AccountId) -> None:
-    """Store a customer's question in a new team mailbox."""
-    question = _make_message("opening-hours", "Are you open on Saturday?", "Hello,\n\nmay I come at ten?\n\nAnn\n")
+    """Store a question in a new team mailbox."""
+    question = _make_message("opening-hours", "Are you open on Saturday?", "Hello,\n\nmay I come at ten?\n\nBen\n")
     question.replace_header("To", f"support@{_DOMAIN}")
     await _store_samples(store, team, [_Sample(question, timedelta(hours=1))], datetime.now(UTC))
 

@@ -16,6 +16,7 @@ from sora.app.demo.settings import add_trial_settings
 from sora.config.load import parse_configuration
 from sora.core.listening import TcpAddress
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
+from sora.observe.log import log_settings
 from sora.protocols.sasl.passwords import verify_password
 from tests.support.blocking_store import BlockingStore
 
@@ -38,6 +39,7 @@ class DemoAccountTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.state = Path(self.mktemp())
         self.state.mkdir()
+        self.patch(log_settings, "info_events", None)
         self.store = BlockingStore(Clock())
         self.addresses = {"lmtp": TcpAddress("127.0.0.1", 2003), "imap": TcpAddress("", 1143)}
 
