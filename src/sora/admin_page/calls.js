@@ -58,6 +58,7 @@ const CALLS = {
   domains: ["GET", "/domains"],
   organisation: ["GET", "/organisations/{domain}"],
   setOrganisation: ["PATCH", "/organisations/{domain}"],
+  domainQuota: ["GET", "/domains/{domain}/quota"],
   dns: ["GET", "/domains/{domain}/dns"],
   factorRule: ["GET", "/domains/{domain}/second-factor"],
   setFactorRule: ["PUT", "/domains/{domain}/second-factor"],

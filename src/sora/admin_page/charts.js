@@ -7,7 +7,8 @@ import { locale, t } from "./webmail/texts/texts.js";
 const WIDTH = 240;
 const HEIGHT = 60;
 
-const formatAmount = (value) => value?.toLocaleString(locale, { maximumSignificantDigits: 3 }) ?? "–";
+const formatAmount = (value, unit) =>
+  value?.toLocaleString(locale, { maximumSignificantDigits: 3, style: unit && "unit", unit }) ?? "–";
 
 function formatAge(seconds) {
   const [unit, size] = seconds < 90 ? ["second", 1] : seconds < 5400 ? ["minute", 60] : ["hour", 3600];
@@ -37,9 +38,9 @@ export class Chart {
   /** The index of the moment under the pointer. */
   marked = null;
 
-  /** `name` and the names of the `figures` are also keys of texts. */
-  constructor(name, figures) {
-    Object.assign(this, { name, figures });
+  /** `name` and the names of the `figures` are also keys of texts. `unit` is one of `Intl.NumberFormat`. */
+  constructor(name, figures, unit) {
+    Object.assign(this, { name, figures, unit });
   }
 
   mark(index) {
@@ -66,13 +67,13 @@ export class Chart {
       return `${label} ${known.length ? `${formatAmount(Math.min(...known))}–${formatAmount(Math.max(...known))}` : "–"}`;
     });
     return html`<figure>
-      <figcaption><h3>${title}</h3><ul>${lines.map(({ label, values }) => html`<li><b>${formatAmount(values.at(marked ?? -1))}</b> ${label}</li>`)}</ul></figcaption>
+      <figcaption><h3>${title}</h3><ul>${lines.map(({ label, values }) => html`<li><b>${formatAmount(values.at(marked ?? -1), this.unit)}</b> ${label}</li>`)}</ul></figcaption>
       <svg viewBox="0 0 ${WIDTH} ${HEIGHT}" preserveAspectRatio="none" role="img" aria-label="${title}: ${ranges.join("; ")}"
         @pointermove=${point} @pointerleave=${() => this.mark(null)}>
         ${lines.map((line) => svg`<path d=${drawLine(places, line.values, most)}></path>`)}
         <path class="pointer" d=${marked === null ? "" : `M${places[marked]} 0V${HEIGHT}`}></path>
       </svg>
-      <p><span>${formatAge(ages[0] ?? 0)}</span><span>${marked === null ? `0–${formatAmount(most)}` : formatAge(ages[marked])}</span><span>${formatAge(0)}</span></p>
+      <p><span>${formatAge(ages[0] ?? 0)}</span><span>${marked === null ? `0–${formatAmount(most, this.unit)}` : formatAge(ages[marked])}</span><span>${formatAge(0)}</span></p>
     </figure>`;
   }
 }

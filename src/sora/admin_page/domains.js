@@ -1,17 +1,20 @@
 // The domains, and the DNS records and rules of one.
 
 import { accountSection } from "./accounts.js";
-import { call, getDomain, Refusal } from "./calls.js";
-import { checkbox, field, PagedList, rowButton, select, table } from "./controls.js";
-import { askToConfirm, doing, focusSoon, mayChange, when } from "./page.js";
+import { call, getDomain, ignoreMissing, Refusal } from "./calls.js";
+import { card, checkbox, field, PagedList, rowButton, select, showFailure, table } from "./controls.js";
+import { openNewDomain } from "./joining.js";
+import { askToConfirm, changed, doing, findDomain, focusSoon, mayChange, when } from "./page.js";
 import { html } from "./webmail/templates.js";
 import { locale, t } from "./webmail/texts/texts.js";
+import { formatSize } from "./webmail/times.js";
+import { icon } from "./webmail/views/icons.js";
 
 const PAGE = 100; // domains that the list grows by
 const STATES = ["prepared", "active", "locked", "ended"];
 
 const form = { domain: "" };
-/** The domain whose records are shown: `domain`, `records`, `required`, `terms`. */
+/** The domain whose records are shown: `domain`, `records`, `required`, `terms`, `plan`. */
 let opened = null;
 
 const list = new PagedList(async (_, after) => {
@@ -58,10 +61,35 @@ function termsCard(shown) {
     </form></section>`;
 }
 
+/** Return what the provider has set for the customer who is signed in; null for others. */
+async function loadPlan(domain) {
+  const ids = [domain];
+  const organisation = getDomain() && (await call("organisation", {}, { ids }).catch(ignoreMissing));
+  return organisation && { ...organisation, quota: await call("domainQuota", {}, { ids }) };
+}
+
+function planCard({ domains, state, accounts, max_accounts, max_recipients, quota }) {
+  const formatLimit = (limit) => limit?.toLocaleString(locale) ?? t("limit.none");
+  const facts = [
+    ["status", t(`terms.${state}`)],
+    ["section.accounts", Object.values(accounts).reduce((sum, count) => sum + count).toLocaleString(locale)],
+    ["terms.accounts", formatLimit(max_accounts)],
+    ["terms.recipients", formatLimit(max_recipients)],
+    ["limit", quota.limits.storage === null ? t("limit.none") : formatSize(quota.limits.storage)],
+  ];
+  const content = html`<dl class="plan">${facts.map(([key, value]) => html`<div><dt>${t(key)}</dt><dd>${value}</dd></div>`)}</dl>
+    ${when(state !== "active", () => html`<p class="about">${t(`terms.${state}-about`)}</p>`)}`;
+  return card(t("terms.title", { domains: domains.join(", ") }), content, "plan");
+}
+
+function showNewDomain(email) {
+  list.load().then(() => openDomain(findDomain(email))).then(changed, showFailure);
+}
+
 async function openDomain(domain) {
   const ids = [domain];
   const [{ records }, { required }] = await Promise.all([call("dns", {}, { ids }), call("factorRule", {}, { ids })]);
-  opened = { domain, records, required, terms: await loadTerms(domain) };
+  opened = { domain, records, required, terms: await loadTerms(domain), plan: await loadPlan(domain) };
   focusSoon("#records-title");
 }
 
@@ -96,11 +124,13 @@ function domainCard(shown) {
       ),
     ),
   ];
+  const isPrepared = (shown.plan ?? shown.terms?.saved)?.state === "prepared";
   const noDkim = getDomain() ? t("domains.ask-for-dkim") : t("domains.no-dkim", { domain });
   return html`<section class="card">
       <h2 id="records-title" tabindex="-1">${t("domains.records", { domain })}</h2>
       <p class="about">${t("domains.about")}</p>
       ${when(!records.some(({ name }) => name.includes("._domainkey.")), () => html`<p class="remark">${noDkim}</p>`)}
+      ${when(isPrepared, () => html`<p class="remark warning" role="note">${t("domains.prepared", { domain })}</p>`)}
       ${table("records", [t("name"), [t("kind"), "short"], t("value"), ""], records.map(row))}
     </section>
     <section class="card"><h2>${t("factor.title")}</h2>
@@ -136,7 +166,13 @@ export const domainSection = {
   open: () => (getDomain() ? openDomain(getDomain()) : list.load()),
 
   view() {
-    return html`<div class="head"><h1>${t("section.domains")}</h1></div>
+    return html`<div class="head"><h1>${t("section.domains")}</h1>
+        ${when(mayChange() && !getDomain(), () => html`<div class="head-buttons">
+          <button type="button" class="primary" @click=${() => openNewDomain(showNewDomain)}>
+            ${icon("plus")}${t("domains.new")}
+          </button></div>`)}
+      </div>
+      ${when(opened?.plan, () => planCard(opened.plan))}
       ${when(opened, () => domainCard(opened))}
       ${when(opened?.terms, () => termsCard(opened))}
       ${when(

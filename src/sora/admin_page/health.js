@@ -15,7 +15,7 @@ const CHARTS = [
   new Chart("messages", ["delivered", "undelivered"]),
   new Chart("sign-ins", ["signed_in", "refused"]),
   new Chart("connections", ["connections"]),
-  new Chart("times", ["commands", "statements"]),
+  new Chart("times", ["commands", "statements"], "millisecond"),
   new Chart("queues", ["uploads", "outgoing"]),
   new Chart("blocked", ["blocked"]),
 ];

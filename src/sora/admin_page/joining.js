@@ -1,6 +1,6 @@
-// The guided steps for a person who joins.
+// The guided steps for a person who joins, and for a new domain with its first account.
 
-import { call, getDomain, Refusal } from "./calls.js";
+import { call, getDomain, ignoreMissing, Refusal } from "./calls.js";
 import { AddressPicker, field, suggestAccounts } from "./controls.js";
 import { consequences, openSteps } from "./guided-steps.js";
 import { closeDialog, confirmNewDomain, dialog, makeAccountLink, openDialog, sentence, splitAddresses, when } from "./page.js";
@@ -16,10 +16,24 @@ class Joining {
   colleague = new AddressPicker("colleague", { suggest: (search) => suggestAccounts(search, this.draft.domain) });
   /** The colleague whose lists, groups and folders the draft has. */
   copied = "";
+  /** The domain that begins with this account. */
+  newDomain = "";
 
   constructor(onCreated) {
     this.onCreated = onCreated;
     generatePassword(this.draft);
+  }
+
+  domainStep() {
+    return html`${field(t("domain"), this, "newDomain", { id: "new-domain", required: true, hint: "example.org" })}
+      <p class="about">${t("domains.new-about")}</p>`;
+  }
+
+  async checkDomain() {
+    const domain = (this.newDomain = this.newDomain.trim().toLowerCase());
+    const owner = await call("organisation", {}, { ids: [domain] }).catch(ignoreMissing);
+    if (Object.values(owner?.accounts ?? {}).some(Boolean)) throw new Refusal(409, t("domains.present", { domain }));
+    this.draft.primary = `${this.draft.primary.split("@")[0] || "postmaster"}@${domain}`;
   }
 
   personStep() {
@@ -36,7 +50,9 @@ class Joining {
   async checkPerson() {
     const { draft } = this;
     const typed = draft.primary.trim().toLowerCase();
-    const email = (draft.primary = typed.includes("@") || !getDomain() ? typed : `${typed}@${getDomain()}`);
+    const domain = this.newDomain || getDomain();
+    const email = (draft.primary = typed.includes("@") || !domain ? typed : `${typed}@${domain}`);
+    if (this.newDomain && !email.endsWith(`@${domain}`)) throw new Refusal(400, t("domains.other", { domain }));
     draft.addresses = splitAddresses(this.aliases).map((alias) => draft.complete(alias));
     // The server does not know the address of a catch-all as that of an account.
     const holder = email.startsWith("*@") ? {} : await call("exists", {}, { ids: [email] });
@@ -73,7 +89,9 @@ class Joining {
 
   async create() {
     const { primary: email, ...body } = this.draft.listChanges();
-    const { account } = await confirmNewDomain((new_domain) => call("create", {}, { body: { ...body, email, new_domain } }));
+    const send = (new_domain) => call("create", {}, { body: { ...body, email, new_domain } });
+    const isConfirmed = this.newDomain && this.draft.addresses.every((alias) => alias.endsWith(`@${this.newDomain}`));
+    const { account } = await (isConfirmed ? send(true) : confirmNewDomain(send));
     this.onCreated(account.email);
     openDialog(() =>
       dialog(
@@ -89,6 +107,21 @@ class Joining {
       ),
     );
   }
+}
+
+/** Add a domain. It gets neither a state nor limits, which would make it a customer's. `onCreated` gets its first address. */
+export function openNewDomain(onCreated) {
+  const joining = new Joining(onCreated);
+  openSteps({
+    title: t("domains.new"),
+    steps: [
+      { title: t("domain"), view: () => joining.domainStep(), check: () => joining.checkDomain() },
+      { title: t("account"), view: () => joining.personStep(), check: () => joining.checkPerson() },
+      { title: t("step.summary"), view: () => joining.summary() },
+    ],
+    label: t("new-domain.do"),
+    finish: () => joining.create(),
+  });
 }
 
 /** `onCreated` gets the address of the new account. */

@@ -1,0 +1,47 @@
+"""The admin page in a browser: a new domain, and what a customer sees of its state and limits."""
+
+from tests.integration.serving import ANNA, PASSWORD
+from tests.integration.webmail.admin_page_user import AdminPageTests, AdminPageUser
+from tests.support.long import long_test
+
+DOMAIN = "second.example"
+OWNER = f"owner@{DOMAIN}"
+WARNING = "Do not change the MX record yet"
+
+
+@long_test
+class DomainPageTests(AdminPageTests):
+    async def test_new_domain_begins_with_its_first_account_and_shows_its_records(self) -> None:
+        def visit(user: AdminPageUser) -> None:
+            user.manage("PUT", f"/administrators/{ANNA}", {"everything": True})
+            user.sign_in(ANNA)
+            user.click("Domains", "New domain")
+            user.fill(new_domain="example.org")
+            user.click("Continue")
+            user.see("example.org is already here.")
+            user.fill(new_domain=DOMAIN)
+            user.click("Continue")
+            user.fill(email="owner@third.example")
+            user.click("Continue")
+            user.see(f"must end with @{DOMAIN}")
+            user.fill(email="owner")
+            user.click("Continue", "Add the domain")
+            user.see(f"DNS records of {DOMAIN}")
+            user.see(DOMAIN, "#domains")
+            self.assertNotIn(WARNING, user.read("body"))
+            self.assertTrue(user.manage("GET", f"/accounts/{OWNER}/exists")["exists"])
+
+        await self.visit(visit)
+
+    async def test_prepared_customer_sees_its_state_its_limits_and_a_warning_at_the_records(self) -> None:
+        def visit(user: AdminPageUser) -> None:
+            user.manage("PATCH", f"/organisations/{DOMAIN}", {"state": "prepared", "max_accounts": 25})
+            user.manage("POST", "/accounts", {"email": OWNER, "password": PASSWORD})
+            user.manage("PUT", f"/administrators/{OWNER}", {"domains": [DOMAIN]})
+            user.sign_in(OWNER)
+            user.click("Domains")
+            user.see(WARNING)
+            self.assertRegex(user.read("#plan"), r"Prepared\s+Accounts\s+1\s+Most accounts\s+25")
+            self.assertNotIn("New domain", user.read("body"))
+
+        await self.visit(visit)
