@@ -70,6 +70,11 @@ class WebmailSourceTests(unittest.SynchronousTestCase):
                 ]
         self.assertEqual(wrong, [])
 
+    def test_modules_that_are_loaded_on_demand_exist(self) -> None:
+        loaded = {one for path in list_modules() for one in re.findall(r'loadModule\("(.+?)"', path.read_text())}
+        self.assertIn("settings/page.js", loaded)
+        self.assertEqual(loaded - set(map(name, list_modules())), set())
+
     def test_webmail_modules_have_no_import_cycles(self) -> None:
         imports = {path: [one.source for one in list_imports(path)] for path in list_modules()}
         while leaves := [path for path, sources in imports.items() if not any(one in imports for one in sources)]:

@@ -7,6 +7,7 @@ import { listThread } from "../mail/emails.js";
 import { waitForLabels } from "../mail/labels.js";
 import { marking } from "../mail/operations.js";
 import { findCurrentRow, selectAll, selectNothing, toggleSelected } from "../mail/selection.js";
+import { loadModule } from "../modules.js";
 import { announce } from "../notices.js";
 import { state } from "../store.js";
 import { t } from "../texts/texts.js";
@@ -15,11 +16,6 @@ import { performOnMany, takeChoice } from "./performing.js";
 /** Set or take away a keyword of all Emails that do not have it so yet. */
 export function markEmails(emails, keyword, isSet) {
   reportFailure(marking(keyword, isSet)(emails, []));
-}
-
-/** Mark the Emails of a conversation as read. */
-export function markRead(threadId) {
-  markEmails(listThread(threadId), "$seen", true);
 }
 
 /**
@@ -44,7 +40,7 @@ function markChosen(email, keyword, isSet) {
 async function labelChosen() {
   const choice = takeChoice();
   const conversations = chosenThreads().map(listThread);
-  const [{ chooseLabels }] = await holdKeysFor(Promise.all([import("../views/label-chooser.js"), waitForLabels()]));
+  const [{ chooseLabels }] = await holdKeysFor(Promise.all([loadModule("views/label-chooser.js"), waitForLabels()]));
   const changes = await chooseLabels(conversations, !choice.rows);
   const operation = async (emails, undoSteps) => {
     for (const [keyword, isSet] of changes) await marking(keyword, isSet)(emails, undoSteps);

@@ -6,6 +6,7 @@ import { chosenThreads, emailsHere, isHere, isSelectionLoaded, listedMailbox } f
 import { isShownIn } from "../mail/emails.js";
 import { showsConversations } from "../mail/list-options.js";
 import { findRole } from "../mail/mailboxes.js";
+import { loadModule } from "../modules.js";
 import { closeNotice, notify, offerUndo } from "../notices.js";
 import { state } from "../store.js";
 import { t } from "../texts/texts.js";
@@ -73,7 +74,7 @@ async function makeReader(bulk, { source, rows, filter, areMessages }, scope, ta
  * @param {(undoSteps: import("../mail/changes.js").UndoSteps) => Promise<void>} [options.finish] runs if all were changed
  */
 export async function performOnMany(choice, operation, { describe, scope = "here", target, finish }) {
-  const bulk = await import("../mail/bulk.js").catch(() => notify({ text: t("error.unreachable") }));
+  const bulk = await loadModule("mail/bulk.js").catch(() => notify({ text: t("error.unreachable") }));
   if (!bulk || isBusy()) return;
   closeNotice();
   state.selected.clear();

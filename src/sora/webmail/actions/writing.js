@@ -20,7 +20,7 @@ import {
   writeToLink,
 } from "../writing/answering.js";
 import { makeDraft } from "../writing/draft.js";
-import { closeDraft } from "../writing/saving.js";
+import { closeDraft, findLatestVersion } from "../writing/saving.js";
 
 /** Close the message that is being written, and begin another one. @param {() => any} make */
 function write(make) {
@@ -66,7 +66,7 @@ function makeAnswerAction(name, icon, key, make) {
 
 /** Go on with a saved draft. @param {import("../jmap/types.js").Email} email */
 export function editDraft(email) {
-  return write(() => openSavedDraft(email));
+  return write(async () => openSavedDraft(await findLatestVersion(email)));
 }
 
 const OPEN_DRAFT = "open-draft";

@@ -2,6 +2,7 @@
 
 import { holdKeysFor } from "../early-keys.js";
 import { html, keyed, live, nothing, repeat } from "../templates.js";
+import { loadModule } from "../modules.js";
 import { address, go, onRoute } from "../routes.js";
 import { afterDrawing, changed, state } from "../store.js";
 import { loadStyles } from "../styles.js";
@@ -100,7 +101,7 @@ export function openPerson({ name, email }) {
 function chooseFile(event) {
   const [file] = event.target.files;
   event.target.value = "";
-  if (file) attemptChange(async () => (await import("./import-dialog.js")).importFile(file));
+  if (file) attemptChange(async () => (await loadModule("contacts/import-dialog.js")).importFile(file));
 }
 
 function beginImport() {
@@ -111,7 +112,7 @@ function moreMenu() {
   const exportAs = (format) => ({
     text: t(`contacts.export-${format}`),
     icon: "download",
-    act: () => attemptChange(async () => (await import("./exporting.js")).exportContacts(format)),
+    act: () => attemptChange(async () => (await loadModule("contacts/exporting.js")).exportContacts(format)),
   });
   const items = [
     { text: t("contacts.new-group"), icon: "people", act: () => nameGroup(null) },

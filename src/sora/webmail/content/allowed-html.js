@@ -17,7 +17,7 @@ export const DROPPED = new Set(
   textarea title video`.split(/\s+/),
 );
 /** Attributes that only change the look. */
-export const LOOK_ATTRIBUTES =
+const LOOK_ATTRIBUTES =
   "align bgcolor border cellpadding cellspacing clear color face height hspace nowrap size valign vspace width".split(" ");
 const ATTRIBUTES = new Set([
   ...LOOK_ATTRIBUTES,

@@ -11,12 +11,15 @@ const COLUMN_GAP = 3; // spaces
 const LIST_TYPES = { a: "lower-alpha", A: "upper-alpha", i: "lower-roman", I: "upper-roman" };
 const ROMAN = { m: 1000, cm: 900, d: 500, cd: 400, c: 100, xc: 90, l: 50, xl: 40, x: 10, ix: 9, v: 5, iv: 4, i: 1 };
 const ROMAN_MAX = 3_999;
+const STRUCK_MARK = "~~";
+const LIST_IN_LIST = ":is(ul, ol) > :is(ul, ol)";
 
 /**
  * @typedef {object} TextContext
  * @property {number} depth how often the text is quoted
  * @property {string} indent
  * @property {string} spacing the value of `white-space`
+ * @property {boolean} [isStruck] whether the text is struck out
  */
 
 /** Return a number in a style such as "upper-roman". @param {number} number @param {string} style */
@@ -98,8 +101,10 @@ class LineWriter {
     const keepsLines = keepsSpaces || context.spacing.startsWith("pre");
     for (const [at, piece] of (keepsLines ? pieces : [pieces.join(" ")]).entries()) {
       if (at) this.endLine(context);
-      const squeezed = piece.replace(/[ \t]+/g, " ");
-      if (keepsSpaces) this.text += piece;
+      // Without a mark, a price that was struck out would read as valid.
+      const marked = context.isStruck ? piece.replace(/\S(.*\S)?/, `${STRUCK_MARK}$&${STRUCK_MARK}`) : piece;
+      const squeezed = marked.replace(/[ \t]+/g, " ");
+      if (keepsSpaces) this.text += marked;
       else this.text += !this.text || this.text.endsWith(" ") ? squeezed.replace(/^ /, "") : squeezed;
       this.isExact = keepsSpaces;
     }
@@ -142,7 +147,8 @@ export function toText(root) {
     const mark = name === "li" ? (marks.get(element) ?? "* ") : "";
     const inner = {
       depth: outer.depth + Number(name === "blockquote"),
-      indent: outer.indent + " ".repeat(mark.length),
+      indent: outer.indent + " ".repeat(element.matches(LIST_IN_LIST) ? 2 : mark.length),
+      isStruck: outer.isStruck || element.matches("s, strike, del") || style.textDecorationLine.includes("line-through"),
       spacing: style.whiteSpace || style.getPropertyValue("white-space-collapse") || (name === "pre" ? "pre" : outer.spacing),
     };
     if (BLOCKS.has(name) || node === root || (style.display === "block" && name !== "img")) {

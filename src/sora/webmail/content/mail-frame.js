@@ -2,13 +2,17 @@
 
 import { handleKey } from "../actions/keys.js";
 import { handleMailLink } from "../actions/writing.js";
+import { state } from "../store.js";
 import { html } from "../templates.js";
 import { t } from "../texts/texts.js";
 import { guardLinks } from "../views/link-warning.js";
 import { readPictureAddress } from "./allowed-html.js";
 import { addRules, readHtml } from "./clean-html.js";
+import { linkAddresses } from "./links.js";
+import { hasOwnPage } from "./parse-html.js";
 
 const HEIGHT_MAX = 200_000; // pixels
+const RETRY = 3_000; // milliseconds
 const ZOOM_MIN = 0.4;
 const PRINTED_WIDTH = "175mm"; // fits between the usual margins of A4 and Letter
 const LIGHT_MIN = 150; // of 255: the brightness of text that can be read on a dark page
@@ -54,6 +58,17 @@ export function mailFrame(source, options) {
     @load=${(event) => fill(event.target, source, options)}></iframe>`;
 }
 
+/** Load the frames again that show an error because the connection was lost. */
+function retryFrames() {
+  for (const frame of document.querySelectorAll("iframe.mail:not([data-filled])")) {
+    const page = frame.contentDocument;
+    const isLoading = page && (page.URL === "about:blank" || page.readyState !== "complete");
+    if (!isLoading && state.isOnline) frame.contentWindow.location.replace(frame.src);
+  }
+}
+
+setInterval(retryFrames, RETRY);
+
 /** Return from where a picture is loaded; undefined if it is withheld or missing. @param {FrameOptions} options */
 function locatePicture({ cid, embedded, remote }, options) {
   if (!remote) return cid ? options.findPart(cid) : embedded;
@@ -75,9 +90,11 @@ function withholdPicture(picture) {
 /** @param {HTMLIFrameElement} frame @param {string} source @param {FrameOptions} options */
 function fill(frame, source, options) {
   const target = frame.contentDocument;
-  if (!target?.body || target.body.childElementCount) return;
+  if (!hasOwnPage(frame) || target.body.childElementCount) return;
+  frame.dataset.filled = "";
   const result = readHtml(target, source, (address) => locatePicture(readPictureAddress(address), options));
   options.fold(result.content);
+  linkAddresses(result.content);
   for (const picture of target.querySelectorAll("img:not([src])")) {
     const url = locatePicture(picture.dataset, options);
     if (url) picture.src = url;

@@ -1,46 +1,14 @@
 // Reads plain text into elements, with its links, quotations and columns. The page shows them, and a reply quotes them.
 
+import { withLinks } from "./links.js";
+
 /** What begins a new line in some mail program. */
 export const LINE_BREAK = /\r\n|[\n\r\v\f\x85\u2028\u2029]/;
 export const RIGHT_TO_LEFT = /^\P{L}*[\p{sc=Hebrew}\p{sc=Arabic}\p{sc=Syriac}\p{sc=Thaana}\p{sc=Nko}]/u;
-// Chinese and Japanese put no space behind a link, so their punctuation ends it.
-const WEB_ADDRESS = /\b(?:https?:\/\/|www\.|mailto:)[^\s<>"“”«»、。〈-】〔-〛！（），．：；？［］｛｝｡-､]+/;
-const MAIL_ADDRESS = /(?<![\w.+'-])\w[\w.+'-]{0,63}@(?:[\w-]{1,63}\.){1,10}[a-z]{2,63}\b/;
-const LINK = new RegExp(`${WEB_ADDRESS.source}|${MAIL_ADDRESS.source}`, "gi");
 /** A line of a table, which has a gap or a border within it, and the head of a change in a patch. */
 const ALIGNED = /[^\s>](?: {3}|\t)|[^\s>.?!:] {2}\S|^[|+].*[|+]\s*$/;
 const PATCH = /^@@ -\d/m;
-const OPENING = { ")": "(", "]": "[", "}": "{" };
 const QUOTE = /^>{0,20}/;
-
-/** Return a link without the punctuation behind it. A closing bracket belongs to the link if the link has opened it. */
-function trimLink(text) {
-  const open = { "(": 0, "[": 0, "{": 0 };
-  let end = 0;
-  for (let at = 0; at < text.length; at += 1) {
-    const letter = text[at];
-    if (letter in open) open[letter] += 1;
-    const isClosing = open[OPENING[letter]] > 0;
-    if (isClosing) open[OPENING[letter]] -= 1;
-    if (isClosing || !".,;:!?')]}’…،؛؟।".includes(letter)) end = at + 1;
-  }
-  return text.slice(0, end);
-}
-
-/** Return the pieces of a text: strings, and links for its addresses. */
-export function withLinks(text) {
-  const parts = [];
-  let end = 0;
-  for (const match of text.matchAll(LINK)) {
-    const link = trimLink(match[0]);
-    const scheme = /^(https?:\/\/|mailto:)/i.test(link) ? "" : /^www\./i.test(link) ? "https://" : "mailto:";
-    parts.push(text.slice(end, match.index));
-    const properties = { href: scheme + link, target: "_blank", rel: "noopener noreferrer", textContent: link };
-    parts.push(Object.assign(document.createElement("a"), properties));
-    end = match.index + link.length;
-  }
-  return [...parts, text.slice(end)];
-}
 
 /** Whether a text needs letters of equal width: it has a table or a patch. */
 function needsColumns(text) {

@@ -1,6 +1,6 @@
 // Confines HTML for the editor, which is a part of the page: nothing may load from elsewhere, or leave its place.
 
-import { copyAllowed, LOOK_ATTRIBUTES, readPictureAddress } from "./allowed-html.js";
+import { copyAllowed, readPictureAddress } from "./allowed-html.js";
 import { STYLE_URL } from "./clean-html.js";
 
 /** Properties that move nothing out of its place. */
@@ -15,8 +15,6 @@ export const CONFINED_PROPERTY = new RegExp(
 const FOREIGN_VALUE = /(^|[\s(])-[\d.]|\d[sld]?v(h|w|b|i|max|min)\b|(?<!\b(rgba?|color|oklch|oklab|gradient|repeat|minmax))\(/i;
 /** Elements that a screen reader would take for parts of the page. */
 const LANDMARKS = "article, aside, footer, header, main, nav, section";
-/** Styles that other editors write instead of elements. */
-const EMPHASES = { b: /font-weight:\s*(bold|[6-9]00)/i, i: /font-style:\s*italic/i, u: /text-decoration[^;]*underline/i };
 /** Names of classes that say what a part is. */
 export const SIGNATURE = "signature";
 export const QUOTATION = "quotation";
@@ -27,9 +25,8 @@ export const QUOTATION = "quotation";
  * Return a copy of an element's children that the editor can show.
  * @param {Element} source
  * @param {PartFinder} findPart
- * @param {{keepsLook?: boolean}} [options] `keepsLook`: with colours, type and sizes, and with places for remote pictures
  */
-export function simplify(source, findPart, { keepsLook = false } = {}) {
+export function simplify(source, findPart) {
   const result = document.createElement("div");
   copyAllowed(source, result, (from, allowed) => {
     // The user would send its text and pictures without having seen them.
@@ -41,23 +38,15 @@ export function simplify(source, findPart, { keepsLook = false } = {}) {
       const url = copy.dataset.cid && findPart(copy.dataset.cid);
       if (url) copy.src = url;
       if (!copy.src) delete copy.dataset.cid;
-      if (!copy.src && !(keepsLook && (copy.dataset.remote || copy.alt))) return null;
+      if (!copy.src && !copy.dataset.remote && !copy.alt) return null;
     }
-    return keepsLook ? copyLook(from, copy, findPart) : removeLook(from, copy);
+    return copyLook(from, copy, findPart);
   });
   for (const span of result.querySelectorAll("span:not([style], [dir], [data-background])")) {
     while (span.firstChild) span.before(span.firstChild);
     span.remove();
   }
   return result;
-}
-
-/** @param {HTMLElement} from @param {HTMLElement} copy */
-function removeLook(from, copy) {
-  for (const name of LOOK_ATTRIBUTES) copy.removeAttribute(name);
-  if (!copy.matches("span, font")) return copy;
-  const emphasis = Object.entries(EMPHASES).find(([, form]) => form.test(from.getAttribute("style") ?? ""));
-  return document.createElement(emphasis?.[0] ?? "span");
 }
 
 /** @param {HTMLElement} from @param {HTMLElement} copy @param {PartFinder} findPart */

@@ -116,15 +116,17 @@ function inheritPage(content) {
  * Return an element whose children are what the user sees of some HTML, ready for the editor.
  * @param {string} source
  * @param {(cid: string) => string | undefined} findPart returns where a picture of the message is, by its Content-ID
+ * @param {(page: Document) => void} [adapt] changes the visible elements while their styles can be computed
  * @returns {HTMLElement}
  */
-export function readVisibleHtml(source, findPart) {
+export function readVisibleHtml(source, findPart, adapt) {
   // A message can show other text on a narrow screen.
   const width = document.querySelector("iframe.mail")?.clientWidth || USUAL_WIDTH;
   return useHiddenFrame(width, (page) => {
     const { content } = readHtml(page, source, keepAddress);
     inlineStyles(page);
     inheritPage(content);
-    return simplify(content.style.length || content.dir ? page.body : content, findPart, { keepsLook: true });
+    adapt?.(page);
+    return simplify(content.style.length || content.dir ? page.body : content, findPart);
   });
 }

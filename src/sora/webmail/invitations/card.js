@@ -1,6 +1,6 @@
 // Shows invitations and other news of calendars. This folder is loaded with the first one.
 
-import { withLinks } from "../content/plain-text.js";
+import { withLinks } from "../content/links.js";
 import { html, nothing } from "../templates.js";
 import { describeFailure } from "../mail/changes.js";
 import { partUrl } from "../mail/emails.js";

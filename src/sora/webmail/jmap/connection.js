@@ -143,8 +143,8 @@ function setOnline(isOnline) {
 }
 
 /** Read the session object. Throws `SignedOut` if the browser has no valid cookie. */
-export async function openSession() {
-  const opened = await (await ask(SESSION_URL)).json();
+export async function openSession(patience = PATIENCE) {
+  const opened = await (await ask(SESSION_URL, { signal: AbortSignal.timeout(patience) })).json();
   if (hasUser() && opened.primaryAccounts[MAIL] !== accountId()) restartPage();
   // Nothing may continue with what the page knows of the former user.
   if (state.access === "leaving") await new Promise(() => {});
@@ -174,9 +174,9 @@ export function uploadUrl(account = accountId()) {
   return fillUrl(session.uploadUrl, { accountId: account });
 }
 
-/** Return where new states are told. */
-export function eventsUrl(types) {
-  return fillUrl(session.eventSourceUrl, { types, closeafter: "no", ping: 30 });
+/** Return where new states are told. `ping` is the longest silence in seconds. */
+export function eventsUrl(types, ping) {
+  return fillUrl(session.eventSourceUrl, { types, closeafter: "no", ping });
 }
 
 /** A reference to the result of an earlier call of the same request, by its position (RFC 8620 3.7). */
@@ -221,18 +221,12 @@ export async function changeObjects(...calls) {
   return answers;
 }
 
-/** The uploads that blobs of shared accounts were copied to, by the ids of these blobs. @type {Map<string, string>} */
-const copiedBlobs = new Map();
-
-/** Return the id of a copy of a blob for another account, such as of an attachment that the user forwards. */
+/** Return the id of a copy of a blob for another account, such as of an attachment that the user forwards. Copies expire. */
 async function copyBlob(blobId, account) {
-  if (!copiedBlobs.has(blobId)) {
-    const [answer] = await call(["Blob/copy", { fromAccountId: accountOf(blobId), accountId: account, blobIds: [blobId] }]);
-    const [copy] = Object.values(answer.copied ?? {});
-    if (!copy) throw new MethodError(Object.values(answer.notCopied)[0].type);
-    copiedBlobs.set(blobId, copy);
-  }
-  return copiedBlobs.get(blobId);
+  const [answer] = await call(["Blob/copy", { fromAccountId: accountOf(blobId), accountId: account, blobIds: [blobId] }]);
+  const [copy] = Object.values(answer.copied ?? {});
+  if (!copy) throw new MethodError(Object.values(answer.notCopied)[0].type);
+  return copy;
 }
 
 /** Return the account of a call, and the blobs of other accounts that it needs. `earlier` are the calls before it. */
@@ -255,7 +249,8 @@ export function callEach(...calls) {
 export async function callEachUntil(cancellation, ...calls) {
   const routes = [];
   for (const [, given] of calls) routes.push(routeCall(given, routes));
-  for (const { account, foreignBlobs } of routes) for (const id of foreignBlobs) await copyBlob(id, account);
+  const copiedBlobs = new Map();
+  for (const { account, foreignBlobs } of routes) for (const id of foreignBlobs) copiedBlobs.set(id, await copyBlob(id, account));
   const methodCalls = calls.map(([name, given], position) => {
     const { account, foreignBlobs } = routes[position];
     const plain = replaceIds(given, (id) => splitId(foreignBlobs.includes(id) ? copiedBlobs.get(id) : id).plain);

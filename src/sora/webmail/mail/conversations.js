@@ -8,6 +8,8 @@ import { openMailbox } from "./mailboxes.js";
 import { mainConditions } from "./search.js";
 
 const LOADED_MAX = 200; // selected conversations that are changed at once, and not part by part
+/** What mail programs put before the subject of a reply or forward, also behind the tag of a list. */
+const SUBJECT_PREFIXES = /(^|\] ?)(?:(?:re?|aw|sv|vs|antw|odp|res|rif|fwd?|wg|tr|rv|enc|pd|回复|答复|转发)(?:\[\d+\])? ?[:：] ?)+/g;
 
 /** Return the mailbox that the list shows, or that its search names; undefined in a search of all. */
 export function listedMailbox() {
@@ -65,10 +67,34 @@ export function emailsHere(threadIds) {
   return threadIds.flatMap(listThread).filter((email) => isHere(email, mailbox, found));
 }
 
+/** Whether two Emails have the same subject, apart from "Re:" and the like. */
+export function haveSameSubject(one, other) {
+  const read = ({ subject }) => (subject ?? "").toLowerCase().replace(/\s+/g, " ").trim().replace(SUBJECT_PREFIXES, "$1");
+  return read(one) === read(other);
+}
+
+const isSent = (email) => Object.keys(email.mailboxIds).some((id) => state.mailboxes.get(id)?.role === "sent");
+
+/** Whether two Emails are the sent and the received copy of one message, as far as they are loaded. */
+export function areTwins(one, other) {
+  if (!one.messageId || one.messageId[0] !== other.messageId?.[0] || isSent(one) === isSent(other)) return false;
+  if (one.keywords.$draft || other.keywords.$draft) return false;
+  // Anybody can reuse a Message-ID, and lists add text.
+  const describe = ({ from, subject, bodyValues, attachments }) =>
+    JSON.stringify([from, subject, Object.values(bodyValues).map(({ value }) => value.trim()), attachments.map((it) => it.size)]);
+  return !one.bodyValues || !other.bodyValues || describe(one) === describe(other);
+}
+
+/** Return Emails with only one copy of mail to oneself: the sent one in the folder for sent mail, else the received one. */
+export function omitTwins(emails) {
+  const prefersSent = listedMailbox()?.role === "sent";
+  return emails.filter((email) => isSent(email) === prefersSent || !emails.some((other) => areTwins(email, other)));
+}
+
 /** Return what a list tells of the conversation for which an Email stands. */
 export function summarize(email) {
   const members = listThread(email.threadId);
-  const hidden = listWholeThread(email.threadId).length - members.length;
+  const hidden = listWholeThread(email.threadId).length - omitTwins(members).length;
   const emails = members.length ? members : [email];
   return {
     count: (state.threads.get(email.threadId) ?? [email.id]).length - hidden,

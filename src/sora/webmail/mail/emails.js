@@ -12,6 +12,7 @@ export const LIST_PROPERTIES = [
   "keywords",
   "receivedAt",
   "size",
+  "messageId",
   "from",
   "to",
   "subject",
@@ -19,7 +20,7 @@ export const LIST_PROPERTIES = [
   "hasAttachment",
 ];
 /** What a list shows of the other Emails of a conversation. */
-export const MEMBER_PROPERTIES = ["threadId", "mailboxIds", "keywords", "receivedAt", "from"];
+export const MEMBER_PROPERTIES = ["threadId", "mailboxIds", "keywords", "receivedAt", "from", "messageId"];
 /** The addresses that ask for a read receipt (RFC 8098 2.1). */
 export const RECEIPT_FIELD = "header:Disposition-Notification-To:asAddresses";
 export const RECEIPT_OPTIONS_FIELD = "header:Disposition-Notification-Options:asText";
@@ -30,7 +31,6 @@ const BODY_PROPERTIES = [
   "cc",
   "bcc",
   "replyTo",
-  "messageId",
   "inReplyTo",
   "references",
   "textBody",

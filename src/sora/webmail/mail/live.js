@@ -27,6 +27,10 @@ const TYPES = [
 const RENEWAL = 20 * 60_000; // milliseconds between two requests that keep the user signed in
 const RETRY_MIN = 1_000;
 const RETRY_MAX = 10_000;
+const PING = 30; // seconds
+const SILENCE_MAX = (PING + 10) * 1_000; // milliseconds without an event, after which the stream counts as lost
+const PROBE_MAX = 15_000; // milliseconds that the server then has for an answer
+const CATCH_UP = 5_000; // milliseconds between two attempts to read the changes after a request has failed
 const LOOK = 60_000; // milliseconds between two looks of a tab that hears the news from another one
 
 /** Tabs tell each other the news, because browsers open only six connections to a server for all of them. */
@@ -37,7 +41,9 @@ let source = null;
 let isListener = false;
 let isWaiting = false;
 let retryAfter = RETRY_MIN;
+let silenceTimer = 0;
 let isRunning = false;
+let isBehind = false;
 /** The accounts whose changes are to be read. @type {Set<string>} */
 const wanted = new Set();
 
@@ -59,7 +65,9 @@ export function listen() {
 
 function connect() {
   source?.close();
-  source = new EventSource(eventsUrl(TYPES));
+  source = new EventSource(eventsUrl(TYPES, PING));
+  watchSilence();
+  for (const type of ["open", "state", "ping"]) source.addEventListener(type, watchSilence);
   source.addEventListener("open", () => {
     retryAfter = RETRY_MIN;
     // Whatever happened while nobody listened.
@@ -67,6 +75,16 @@ function connect() {
   });
   source.addEventListener("state", (event) => tell(JSON.parse(event.data).changed));
   source.addEventListener("error", reconnect);
+}
+
+/** Begin the wait for the next event. A connection can die without an error, as when a router forgets it. */
+function watchSilence() {
+  clearTimeout(silenceTimer);
+  silenceTimer = setTimeout(() => {
+    reconnect();
+    // A proxy may hold back every stream.
+    tell({});
+  }, SILENCE_MAX);
 }
 
 /** Tell all tabs of new states by accounts; without any, all accounts may have changed. */
@@ -84,6 +102,7 @@ function hear(news) {
 channel.addEventListener("message", (event) => hear(event.data));
 
 async function reconnect() {
+  clearTimeout(silenceTimer);
   source?.close();
   source = null;
   // All pages lose a server that is restarted at the same moment, and should not come back at the same moment.
@@ -92,7 +111,7 @@ async function reconnect() {
   if (source) return;
   try {
     // Says whether the server is there, and whether the user is still signed in.
-    await openSession();
+    await openSession(PROBE_MAX);
     connect();
   } catch (error) {
     // The other tabs ask the server, and so learn of the end too. Signing in listens again.
@@ -106,7 +125,13 @@ function look() {
   if (!document.hidden && state.access === "signed-in") synchronize();
 }
 
-addEventListener("online", look);
+addEventListener("offline", look);
+addEventListener("online", () => {
+  // The stream belongs to the former network.
+  if (source) connect();
+  look();
+});
+setInterval(() => (isBehind || !state.isOnline) && state.access === "signed-in" && synchronize(), CATCH_UP);
 document.addEventListener("visibilitychange", look);
 setInterval(() => source || look(), LOOK);
 setInterval(() => state.access === "signed-in" && openSession().catch(() => {}), RENEWAL);
@@ -116,6 +141,7 @@ export async function synchronize(accounts = []) {
   for (const id of accounts.length ? accounts : listAccounts().map((one) => one.id)) wanted.add(id);
   if (isRunning) return;
   isRunning = true;
+  isBehind = false;
   try {
     // The loop also reaches what is added meanwhile.
     for (const account of wanted) {
@@ -125,8 +151,9 @@ export async function synchronize(accounts = []) {
       await readChanges(account);
       await followSharing();
     }
-  } catch {
-    // The next news or the next connection begins again.
+  } catch (error) {
+    // After a refusal, the next news or the next connection begins again.
+    isBehind = !(error instanceof MethodError);
   } finally {
     isRunning = false;
   }

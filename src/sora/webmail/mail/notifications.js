@@ -1,6 +1,7 @@
 // Tells of new mail in the inbox while the page is not looked at, if the user has allowed it.
 
 import { call } from "../jmap/connection.js";
+import { loadModule } from "../modules.js";
 import { go } from "../routes.js";
 import { changed, state } from "../store.js";
 import { t } from "../texts/texts.js";
@@ -37,7 +38,7 @@ export async function askForNotifications() {
 /** Subscribe to Web Push or extend that, if notifications are on. Without it they come only while the page is open. */
 export async function renewPush() {
   if (!isOn() || !navigator.serviceWorker) return;
-  const subscribe = async () => (await import("./push.js")).subscribe();
+  const subscribe = async () => (await loadModule("mail/push.js")).subscribe();
   // Tabs that start together would end each other's subscriptions.
   isPushed = await navigator.locks.request("push", subscribe).catch(() => false);
   changed();
@@ -57,7 +58,7 @@ export async function stopNotifications() {
   localStorage.setItem(STORED_OFF, "yes");
   changed();
   // Either is enough: the server ends a subscription that the push service no longer knows.
-  await Promise.allSettled([forgetNotifications(), import("./push.js").then(({ unsubscribe }) => unsubscribe())]);
+  await Promise.allSettled([forgetNotifications(), loadModule("mail/push.js").then(({ unsubscribe }) => unsubscribe())]);
 }
 
 function openThread(thread) {

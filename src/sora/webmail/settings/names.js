@@ -21,7 +21,7 @@ function readForm(form) {
 async function save(event, identity) {
   event.preventDefault();
   const form = event.target;
-  await prepareParser();
+  if (!(await attempt(prepareParser))) return;
   const patch = { name: readForm(form).name, ...(isSignatureEdited(form) ? readSignature(form) : {}) };
   await attempt(async () => {
     await changeObjects(["Identity/set", { update: { [identity.id]: patch } }]);
@@ -32,7 +32,7 @@ async function save(event, identity) {
 async function add(event) {
   event.preventDefault();
   const form = event.target;
-  await prepareParser();
+  if (!(await attempt(prepareParser))) return;
   const identity = { ...readForm(form), ...readSignature(form) };
   isAdding = !(await attempt(async () => {
     await changeObjects(["Identity/set", { create: { new: identity } }]);

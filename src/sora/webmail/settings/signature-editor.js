@@ -10,6 +10,7 @@ import { t } from "../texts/texts.js";
 import { formatSize } from "../times.js";
 import { formatBar } from "../views/editor.js";
 import { icon } from "../views/icons.js";
+import { attempt } from "./section.js";
 
 const PICTURE_MAX = 200_000; // octets; every message carries the picture
 const PICTURE_TYPES = ["image/png", "image/jpeg", "image/gif", "image/webp"];
@@ -27,7 +28,7 @@ async function fill(field, identity) {
   field.append(...lines.flatMap((line, at) => (at ? [document.createElement("br"), line] : [line])));
   originals.set(field, toHtml(field));
   if (!identity?.htmlSignature) return;
-  await prepareParser();
+  if (!(await attempt(prepareParser))) return;
   field.replaceChildren(...readMarkup(identity.htmlSignature).childNodes);
   originals.set(field, toHtml(field));
 }
@@ -91,7 +92,7 @@ export function signatureEditor(identity) {
   return html`<div class="signature-editor">
     <span aria-hidden="true">${t("names.signature")}</span>
     <div class="text" contenteditable="true" role="textbox" aria-multiline="true" aria-label=${t("names.signature")} dir="auto"
-      ${ref((field) => field && fill(field, identity))} @focus=${prepareParser} @paste=${paste}></div>
+      ${ref((field) => field && fill(field, identity))} @focus=${() => attempt(prepareParser)} @paste=${paste}></div>
     <div class="tools">
       ${formatBar()}
       <label class="quiet attach" title=${t("names.picture")}>

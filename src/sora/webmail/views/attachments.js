@@ -8,6 +8,7 @@ import { describeFailure } from "../mail/changes.js";
 import { listFiles, listShownParts, loadAttachedEmail, partUrl } from "../mail/emails.js";
 import { findKind } from "../mail/part-kinds.js";
 import { isTnef, loadUnwrapped } from "../mail/wrapped.js";
+import { loadModule } from "../modules.js";
 import { notify } from "../notices.js";
 import { changed } from "../store.js";
 import { t } from "../texts/texts.js";
@@ -86,7 +87,7 @@ const hasThumbnail = (part) => isPicture(part) && part.size <= THUMBNAIL_MAX;
 /** Show the preview with which a file of contacts is imported. */
 async function importContacts(url, name) {
   try {
-    const [{ importFile }, answer] = await Promise.all([import("../contacts/import-dialog.js"), ask(url)]);
+    const [{ importFile }, answer] = await Promise.all([loadModule("contacts/import-dialog.js"), ask(url)]);
     if (!answer.ok) throw new MethodError("notFound");
     await importFile(new File([await answer.blob()], name));
   } catch (error) {
@@ -144,7 +145,7 @@ async function saveAll(email, parts) {
   packing.add(email.blobId);
   changed();
   try {
-    const { makeZip } = await import("../content/zip.js");
+    const { makeZip } = await loadModule("content/zip.js");
     const files = [];
     for (const part of parts) {
       const answer = await ask(partUrl(part));

@@ -1,10 +1,11 @@
 // The open conversation: its messages, the oldest first.
 
 import { findAction } from "../actions/actions.js";
-import { markRead } from "../actions/marking.js";
+import { markEmails } from "../actions/marking.js";
+import { prepareParser } from "../content/parse-html.js";
 import { html, nothing, repeat } from "../templates.js";
 import { describeFailure } from "../mail/changes.js";
-import { findOpenRow, joinNames } from "../mail/conversations.js";
+import { areTwins, findOpenRow, joinNames, omitTwins } from "../mail/conversations.js";
 import { listThread, isThreadLoaded, loadThread } from "../mail/emails.js";
 import { showsConversations } from "../mail/list-options.js";
 import { mailboxName, openMailbox } from "../mail/mailboxes.js";
@@ -12,7 +13,7 @@ import { loadSnippets } from "../mail/snippets.js";
 import { announce } from "../notices.js";
 import { onRoute } from "../routes.js";
 import { areShortcutsOn } from "../shortcuts.js";
-import { afterDrawing, changed, state } from "../store.js";
+import { afterDrawing, changed, onChange, state } from "../store.js";
 import { t } from "../texts/texts.js";
 import { actionButton } from "./action-button.js";
 import { composer, isBelowConversation } from "./composer.js";
@@ -20,9 +21,11 @@ import { focusConversation } from "./focus.js";
 import { icon } from "./icons.js";
 import { conversationLabels } from "./labels.js";
 import { message } from "./message.js";
+import { isInSight } from "./sight.js";
 
 const ACTIONS = ["archive", "not-junk", "junk", "delete", "destroy", "move", "label", "mark-unread", "star"];
 const FOLDED_MAX = 4; // messages in a row that are shown folded; of more, only the first and the last one are
+const LOOK = 250; // milliseconds between two looks at unread messages, which a changing layout can bring into sight
 
 /** What the view remembers of the open conversation. */
 function remember(thread) {
@@ -31,6 +34,8 @@ function remember(thread) {
     /** The ids of messages whose text has been there. */
     loaded: new Set(),
     unfolded: new Set(),
+    /** The ids of messages that become read once they are in sight. One that the user marks as unread is not among them. */
+    unseen: new Set(),
     /** The ids of folded messages that the user has brought into sight. */
     listed: new Set(),
     isLoading: false,
@@ -41,6 +46,8 @@ function remember(thread) {
 }
 
 let shown = remember("");
+let lookTimer = 0;
+let wasOnline = true;
 
 onRoute((route) => {
   if (route.thread === shown.thread) return;
@@ -51,13 +58,38 @@ onRoute((route) => {
   focusConversation();
 });
 
+/** Mark the messages as read that have come into sight. */
+function markSeen() {
+  clearTimeout(lookTimer);
+  const { thread, unseen } = shown;
+  if (!unseen.size || document.hidden || !state.isOnline) return;
+  const emails = listThread(thread);
+  const isSeen = (email) => emails.some((one) => (one === email || areTwins(one, email)) && isInSight(one.id));
+  const seen = emails.filter((email) => unseen.has(email.id) && (email.keywords.$seen || isSeen(email)));
+  for (const { id } of seen) unseen.delete(id);
+  if (seen.length) markEmails(seen, "$seen", true);
+  lookTimer = setTimeout(markSeen, LOOK);
+}
+
+document.addEventListener("visibilitychange", markSeen);
+document.addEventListener("scroll", markSeen, { capture: true });
+// A frame is filled by its own listener, which runs later.
+document.addEventListener("load", () => requestAnimationFrame(markSeen), { capture: true });
+
+onChange(() => {
+  if (state.isOnline && !wasOnline && shown.failure) load(shown);
+  wasOnline = state.isOnline;
+  // By then the page is drawn and scrolled.
+  queueMicrotask(markSeen);
+});
+
 /** Return the subject of the open conversation; empty if there is none, or while it is loaded. */
 export function findOpenSubject() {
   const [first] = listThread(state.route.thread);
   return first?.subject === undefined ? "" : first.subject || t("no-subject");
 }
 
-/** Load what is missing of a conversation. Unfold what is new and the last message, and mark it as read. */
+/** Load what is missing of a conversation. Unfold what is new and the last message. */
 async function load(opened) {
   if (state.access !== "signed-in") return;
   opened.isLoading = true;
@@ -72,16 +104,19 @@ async function load(opened) {
   if (shown !== opened) return;
   const emails = listThread(opened.thread);
   const isFirst = !opened.loaded.size;
+  const last = omitTwins(emails).at(-1);
   for (const email of emails) {
     if (opened.loaded.has(email.id) || !email.bodyValues) continue;
     opened.loaded.add(email.id);
-    if (!email.keywords.$seen || email === emails.at(-1)) opened.unfolded.add(email.id);
+    if (!email.keywords.$seen || email === last) opened.unfolded.add(email.id);
+    if (!email.keywords.$seen) opened.unseen.add(email.id);
   }
   if (isFirst && emails.length) announce(`${joinNames(emails.at(-1).from ?? []) || t("nobody")}: ${findOpenSubject()}`);
   if (isFirst) afterDrawing(revealUnread);
   if (isFirst && state.route.page === "search" && emails.length > 1) unfoldMatches(opened, emails);
   changed();
-  markRead(opened.thread);
+  // So a reply can be begun even if the connection is lost meanwhile.
+  if (!opened.failure) prepareParser().catch(() => {});
   prefetchNext(opened.thread);
 }
 
@@ -117,6 +152,7 @@ function prefetchNext(thread) {
 function toggle(email) {
   shown.listed.add(email.id);
   if (!shown.unfolded.delete(email.id)) shown.unfolded.add(email.id);
+  if (!email.keywords.$seen) shown.unseen.add(email.id);
   changed();
 }
 
@@ -191,7 +227,7 @@ export function conversation() {
       ${conversationLabels(emails)}
       ${shown.failure ? html`<p class="complaint" role="alert">${shown.failure}</p>` : nothing}
       ${repeat(
-        gatherFolded(emails.filter((email) => email.bodyValues && !isBeingWritten(email))),
+        gatherFolded(omitTwins(emails.filter((email) => email.bodyValues && !isBeingWritten(email)))),
         (one) => one.id ?? `from ${one[0].id}`,
         (one) => (one.id ? message(one, shown.unfolded.has(one.id), () => toggle(one)) : gatheredButton(one)),
       )}

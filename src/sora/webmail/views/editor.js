@@ -1,7 +1,9 @@
 // Where the text of a message is written: formatted or plain.
 
+import { findAddresses } from "../content/links.js";
 import { isPicture } from "../content/message-parts.js";
 import { insertChildren, parseHtml, toHtml } from "../content/parse-html.js";
+import { readPastedHtml } from "../content/pasted-html.js";
 import { simplify } from "../content/simple-html.js";
 import { html, keyed, live, ref } from "../templates.js";
 import { downloadUrl } from "../jmap/connection.js";
@@ -54,7 +56,7 @@ function fill(element, draft) {
     return;
   }
   element.dataset.draft = String(draft.key);
-  element.replaceChildren(...simplify(parseHtml(draft.html).body, findPicture(draft), { keepsLook: true }).childNodes);
+  element.replaceChildren(...simplify(parseHtml(draft.html).body, findPicture(draft)).childNodes);
   if (!element.querySelector(EMBEDDED)) return;
   attachEmbedded(draft, element, false);
   draft.html = toHtml(element);
@@ -78,6 +80,26 @@ function splitQuotation(event) {
   quote.after(line, rest.textContent.trim() || rest.querySelector("img") ? rest : "");
   selection.collapse(line, 0);
   field.dispatchEvent(new Event("input"));
+}
+
+/** Links whose text is their address. If the user corrects the text, they lead to the new one. @type {HTMLAnchorElement[]} */
+let literalLinks = [];
+
+const readLinkText = (link) => findAddresses(link.textContent)[0]?.href;
+
+/** @param {InputEvent} event */
+function prepareInput(event) {
+  const isLiteral = (link) => [readLinkText(link), `${readLinkText(link)}/`].includes(link.getAttribute("href"));
+  const links = [...event.currentTarget.querySelectorAll("a[href]")];
+  literalLinks = links.filter((link) => isLiteral(link) || (!readLinkText(link) && literalLinks.includes(link)));
+  splitQuotation(event);
+}
+
+/** @param {InputEvent} event @param {Draft} draft */
+function finishInput(event, draft) {
+  const edited = literalLinks.filter((link) => event.inputType !== "insertLink" && link.contains(getSelection().focusNode));
+  for (const link of edited) link.href = readLinkText(link) ?? link.href;
+  read(event.currentTarget, draft);
 }
 
 function read(element, draft) {
@@ -134,9 +156,8 @@ function paste(event, draft) {
   const markup = clipboardData.getData("text/html");
   if (!files.length && !markup) return;
   event.preventDefault();
-  const { body } = parseHtml(markup);
-  const pasted = simplify(body, findPicture(draft));
-  const missing = body.querySelectorAll("img").length - pasted.querySelectorAll("img").length;
+  const colours = [getComputedStyle(currentTarget).color, getComputedStyle(currentTarget.closest(".composer")).backgroundColor];
+  const { content: pasted, missing } = readPastedHtml(clipboardData, findPicture(draft), colours);
   const hasContent = pasted.textContent.trim() || pasted.querySelector("img");
   // Word processors add a picture of the copied text. A browser adds the copied picture to HTML that only names it.
   const pictures = missing || !hasContent ? files.filter(isPicture) : [];
@@ -210,7 +231,7 @@ export function editor(draft) {
     draft.key,
     html`<div class="text" contenteditable="true" role="textbox" aria-multiline="true" aria-label=${t("write.text")} dir="auto"
       ${ref((element) => element && fill(/** @type {HTMLElement} */ (element), draft))}
-      @beforeinput=${splitQuotation} @input=${(event) => read(event.currentTarget, draft)}
+      @beforeinput=${prepareInput} @input=${(event) => finishInput(event, draft)}
       @paste=${(event) => paste(event, draft)} @click=${selectPicture}></div>`,
   );
 }

@@ -5,6 +5,7 @@ import { holdKeysFor } from "../early-keys.js";
 import { html, nothing, repeat } from "../templates.js";
 import { showsConversations } from "../mail/list-options.js";
 import { listMailboxTree, mailboxName, openMailbox } from "../mail/mailboxes.js";
+import { loadModule } from "../modules.js";
 import { address, onRoute } from "../routes.js";
 import { changed, state } from "../store.js";
 import { locale, t } from "../texts/texts.js";
@@ -107,7 +108,7 @@ function sharedAccount({ id, name }) {
 }
 
 async function addMailbox() {
-  (await holdKeysFor(import("../settings/mailbox-editing.js"))).editMailbox(null);
+  (await holdKeysFor(loadModule("settings/mailbox-editing.js"))).editMailbox(null);
 }
 
 function toggleUnsubscribed() {

@@ -3,6 +3,7 @@
 import { listWholeThread } from "../mail/emails.js";
 import { findKind } from "../mail/part-kinds.js";
 import { nothing } from "../templates.js";
+import { loadModule } from "../modules.js";
 import { changed } from "../store.js";
 import { readText } from "./message-source.js";
 
@@ -17,7 +18,7 @@ let cards = null;
 async function loadCalendar(part) {
   calendars.set(part.blobId, null);
   try {
-    const [module, reader] = await Promise.all([import("../invitations/card.js"), import("../content/calendar.js")]);
+    const [module, reader] = await Promise.all([loadModule("invitations/card.js"), loadModule("content/calendar.js")]);
     const text = await readText(part.blobId, part.charset, reader.joinCutCharacters);
     cards = module;
     calendars.set(part.blobId, reader.readCalendar(text));

@@ -11,6 +11,7 @@ import { chooseConversations, chooseOrder } from "../mail/lists.js";
 import { isOfOthers, mailboxName, mayShare, openMailbox, ownerName } from "../mail/mailboxes.js";
 import { marking } from "../mail/operations.js";
 import { selectAll, selectNothing } from "../mail/selection.js";
+import { loadModule } from "../modules.js";
 import { go } from "../routes.js";
 import { changed, state } from "../store.js";
 import { locale, t } from "../texts/texts.js";
@@ -40,15 +41,15 @@ async function emptyMailbox(source) {
 function importFiles({ target }) {
   const [files, mailbox] = [[...target.files], openMailbox()];
   target.value = "";
-  if (files.length) reportFailure(import("./message-import.js").then((module) => module.importMessages(files, mailbox)));
+  if (files.length) reportFailure(loadModule("views/message-import.js").then((module) => module.importMessages(files, mailbox)));
 }
 
 function mailboxItems(mailbox) {
   const { myRights: rights, role } = mailbox;
-  const loadEditing = () => import("../settings/mailbox-editing.js");
+  const loadEditing = () => loadModule("settings/mailbox-editing.js");
   const edit = (act) => async () => act(await holdKeysFor(loadEditing()));
   const remove = async () => (await loadEditing()).deleteMailbox(mailbox);
-  const share = async () => (await holdKeysFor(import("../settings/sharing.js"))).shareMailbox(mailbox);
+  const share = async () => (await holdKeysFor(loadModule("settings/sharing.js"))).shareMailbox(mailbox);
   const chooseFiles = () => document.querySelector("#message-files").click();
   const findDeleted = () => go({ page: "settings", query: "deleted" });
   return [

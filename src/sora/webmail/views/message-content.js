@@ -5,6 +5,7 @@ import { mailFrame } from "../content/mail-frame.js";
 import { findPicturePart, readParts } from "../content/message-parts.js";
 import { readPlainText } from "../content/plain-text.js";
 import { html, keyed, nothing } from "../templates.js";
+import { omitTwins } from "../mail/conversations.js";
 import { listThread, partUrl } from "../mail/emails.js";
 import { changed } from "../store.js";
 import { locale, t } from "../texts/texts.js";
@@ -18,7 +19,7 @@ const plainTexts = new WeakMap();
 
 /** Return the messages that the conversation shows above one. An attached message has none. */
 function listEarlier(email) {
-  const emails = listThread(email.threadId);
+  const emails = omitTwins(listThread(email.threadId));
   const at = emails.findIndex((one) => one.id === email.id);
   return emails.slice(0, Math.max(0, at)).filter((one) => one.bodyValues && !one.keywords.$draft);
 }

@@ -6,10 +6,12 @@ import { editDraft } from "../actions/writing.js";
 import { holdKeysFor } from "../early-keys.js";
 import { downloadUrl, offers } from "../jmap/connection.js";
 import { html, nothing } from "../templates.js";
-import { joinNames, shortPreview } from "../mail/conversations.js";
+import { haveSameSubject, joinNames, shortPreview } from "../mail/conversations.js";
+import { listThread } from "../mail/emails.js";
 import { isOwnAddress } from "../mail/identities.js";
 import { isOfOthers } from "../mail/mailboxes.js";
 import { findUnwrapped, isEncrypted } from "../mail/wrapped.js";
+import { loadModule } from "../modules.js";
 import { changed } from "../store.js";
 import { t } from "../texts/texts.js";
 import { mediumDate, fullDate, shortDate } from "../times.js";
@@ -43,12 +45,13 @@ function fullAddresses(key, addresses) {
   return html`<dt>${t(key)}</dt><dd><ul>${shown}</ul></dd>`;
 }
 
-/** Return all addresses and the date. Paper always has them. */
+/** Return all addresses, the subject and the date. Paper always has them. */
 function details(email, isOnScreen) {
   return html`<dl class=${isOnScreen ? "details" : "printed-details"}>
     ${fullAddresses("message.from", email.from)} ${fullAddresses("message.to", email.to)}
     ${fullAddresses("message.cc", email.cc)} ${fullAddresses("message.bcc", email.bcc)}
     ${fullAddresses("message.reply-to", email.replyTo)}
+    <dt>${t("write.subject")}</dt><dd><bdi>${email.subject || t("no-subject")}</bdi></dd>
     <dt>${t("message.date")}</dt><dd>${fullDate(email.sentAt ?? email.receivedAt)}</dd>
   </dl>`;
 }
@@ -75,13 +78,13 @@ function protectionNotice(email) {
 /** Begin a filter for messages of the same list or sender. */
 async function filterLike(email) {
   const list = email["header:List-Id:asText"]?.match(/<([^>]+)>/)?.[1];
-  const [{ beginRule }] = await Promise.all([import("../settings/filters.js"), preparePage("settings")]);
+  const [{ beginRule }] = await Promise.all([loadModule("settings/filters.js"), preparePage("settings")]);
   await beginRule(list ? { part: "list", value: list } : { part: "from", value: email.from?.[0]?.email ?? "" });
 }
 
 /** Open the sender's contact, or the form for a new one. */
 async function addSender(email) {
-  const [{ openPerson }] = await Promise.all([import("../contacts/page.js"), preparePage("contacts")]);
+  const [{ openPerson }] = await Promise.all([loadModule("contacts/page.js"), preparePage("contacts")]);
   await openPerson(email.from[0]);
 }
 
@@ -89,7 +92,7 @@ async function addSender(email) {
 function listBlockItems(email) {
   const [sender] = email.from ?? [];
   if (!sender?.email.includes("@") || isOwnAddress(sender) || isOfOthers(email) || !offers("sieve")) return [];
-  const act = async () => (await import("../settings/blocking.js")).blockSender(email);
+  const act = async () => (await loadModule("settings/blocking.js")).blockSender(email);
   return [{ text: t("blocking.do"), icon: "block", act }];
 }
 
@@ -124,16 +127,18 @@ export function message(email, isUnfolded, onToggle) {
   </time>`;
   const shownName = sender?.name || joinNames(sender ? [sender] : []) || t("nobody");
   const name = html`<bdi class="sender">${shownName}</bdi>`;
+  const subject = haveSameSubject(email, listThread(email.threadId)[0] ?? email) ? "" : email.subject;
   if (!isUnfolded) {
     return html`<article class="message folded">
       <button type="button" aria-expanded="false" @click=${onToggle}>
-        ${avatar(sender)} ${name} <span class="preview" dir="auto">${shortPreview(email)}</span> ${date}
+        ${avatar(sender)} ${name}
+        <span class="preview" dir="auto">${subject ? html`<b>${subject}</b> ` : nothing}${shortPreview(email)}</span> ${date}
       </button>
     </article>`;
   }
   const whole = findUnwrapped(email);
   const names = joinNames([...(email.to ?? []), ...(email.cc ?? [])], t("message.me")) || t("nobody");
-  return html`<article class="message">
+  return html`<article class="message" data-email=${email.id}>
     <header>
       ${avatar(sender)}
       <button type="button" class="heading" aria-expanded="true" @click=${onToggle}>
@@ -152,6 +157,7 @@ export function message(email, isUnfolded, onToggle) {
         ${unsubscribeLink(email)}
       </div>
     </header>
+    ${subject ? html`<h2 class="own-subject" dir="auto">${subject}</h2>` : nothing}
     ${details(email, hasDetails)} ${senderWarnings(email)} ${draftNotice(email)} ${protectionNotice(whole)}
     ${receiptQuestion(email)} ${invitations(whole)} ${attachments(whole)} ${messageContent(whole)}
   </article>`;

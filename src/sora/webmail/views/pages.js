@@ -1,13 +1,14 @@
 // Pages that take the place of list and conversation. Each loads its modules when it is first needed.
 
+import { loadModule } from "../modules.js";
 import { changed } from "../store.js";
 import { html } from "../templates.js";
 import { t } from "../texts/texts.js";
 
 /** The pages by the first word of their address. @type {Record<string, () => Promise<() => unknown>>} */
 export const PAGES = {
-  contacts: async () => (await import("../contacts/page.js")).prepareContactsPage(),
-  settings: async () => (await import("../settings/page.js")).settingsPage,
+  contacts: async () => (await loadModule("contacts/page.js")).prepareContactsPage(),
+  settings: async () => (await loadModule("settings/page.js")).settingsPage,
 };
 /** What draws the pages that were opened. @type {Record<string, () => unknown>} */
 const drawings = {};

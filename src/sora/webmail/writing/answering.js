@@ -104,7 +104,7 @@ function quoteHtml(email, kind) {
     const source = toHtml(content);
     const quotation = writeQuotation(email, kind, content);
     if (keepsStructure(quotation)) return quotation;
-    content = simplify(parseHtml(source).body, makePartFinder(email), { keepsLook: true });
+    content = simplify(parseHtml(source).body, makePartFinder(email));
   }
   return writeQuotation(email, kind, readPlainText(toText(content)));
 }

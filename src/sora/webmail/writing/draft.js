@@ -3,13 +3,14 @@
 import { accountId, capability } from "../jmap/connection.js";
 import { listContentIds } from "../content/content-ids.js";
 import { toText } from "../content/html-to-text.js";
+import { linkAddresses } from "../content/links.js";
 import { parseHtml, prepareParser, toHtml } from "../content/parse-html.js";
 import { RIGHT_TO_LEFT } from "../content/plain-text.js";
 import { QUOTATION, restorePictures, SIGNATURE } from "../content/simple-html.js";
 import { RECEIPT_FIELD } from "../mail/emails.js";
 import { findIdentity, signatureOf } from "../mail/identities.js";
 import { changed, state } from "../store.js";
-import { t } from "../texts/texts.js";
+import { locale, t } from "../texts/texts.js";
 import { formatSize } from "../times.js";
 
 const PLAIN = "plain-text";
@@ -221,6 +222,11 @@ export function togglePlain(draft) {
   renewEditor(draft);
 }
 
+/** Write a look that the editor's style sheet gives into the elements. Their own styles take precedence. */
+function addDefaultStyle(body, selector, declarations) {
+  for (const { style } of body.querySelectorAll(selector)) style.cssText = `${declarations}; ${style.cssText}`;
+}
+
 /** Return the formatted text of a draft as it is sent, in a document that the page does not show. @param {Draft} draft */
 function readBody(draft) {
   const { body } = parseHtml(draft.html);
@@ -238,19 +244,21 @@ function readBody(draft) {
     for (const node of own) whole.append(node);
     body.prepend(whole);
   }
-  const unstyled = `:not([style], .${QUOTATION} *, .${SIGNATURE} *)`;
-  for (const cell of body.querySelectorAll(`:is(td, th)${unstyled}`)) {
-    cell.style.cssText = "padding: 4px 8px; border: 1px solid #ccc";
-  }
-  for (const table of body.querySelectorAll(`table${unstyled}`)) table.style.cssText = "border-collapse: collapse";
+  const isOwn = `:not(.${QUOTATION} *, .${SIGNATURE} *)`;
+  addDefaultStyle(body, `:is(td, th)${isOwn}`, "padding: 4px 8px; border: 1px solid #ccc");
+  addDefaultStyle(body, `table${isOwn}`, "border-collapse: collapse");
   // Otherwise the backgrounds of a quoted message could cover the user's words, which the editor would not show.
   const overflowing = "[style*=padding], [style*=border], [style*=height], [style*=float], [style*=grid], [style*=flex]";
   for (const one of body.querySelectorAll(`.${QUOTATION}:has(${overflowing})`)) {
     one.style.overflow = "auto";
   }
   // The width of the editor may be too much for a recipient's telephone.
-  for (const picture of body.querySelectorAll(`img[width]:not(.${QUOTATION} *, .${SIGNATURE} *)`)) {
+  for (const picture of body.querySelectorAll(`img[width]${isOwn}`)) {
     picture.style.maxWidth = "100%";
+  }
+  for (const [dir, side] of [["ltr", "left"], ["rtl", "right"]]) {
+    const line = `margin: 0 0.8ex; padding-${side}: 1ex; border-${side}: 2px solid #ccc`;
+    addDefaultStyle(body, `blockquote:is([type=cite], ${isOwn}):dir(${dir})`, line);
   }
   restorePictures(body);
   return body;
@@ -297,6 +305,11 @@ function describeParts(attachments) {
     }));
 }
 
+/** Return the field that asks for delivery reports in the language of the page (RFC 3282 3). */
+export function describeLanguage() {
+  return { "header:Accept-Language:asText": new Intl.Locale(locale).language };
+}
+
 /** Return the Email that a draft is, for Email/set. @param {Draft} draft @param {string} mailboxId */
 export function toEmail(draft, mailboxId) {
   const identity = findIdentity(draft.identityId);
@@ -312,6 +325,7 @@ export function toEmail(draft, mailboxId) {
     references: draft.references,
     ...(draft.sentAt ? { sentAt: draft.sentAt } : {}),
     ...(draft.asksForReceipt ? { [RECEIPT_FIELD]: [{ name: null, email: identity.email }] } : {}),
+    ...describeLanguage(),
     textBody: [{ partId: "text", type: "text/plain" }],
   };
   if (draft.isPlain) {
@@ -322,11 +336,13 @@ export function toEmail(draft, mailboxId) {
     };
   }
   const body = readBody(draft);
+  const text = toText(body);
+  linkAddresses(body);
   return {
     ...email,
     htmlBody: [{ partId: "html", type: "text/html" }],
     bodyValues: {
-      text: { value: toText(body) },
+      text: { value: text },
       html: { value: `<!DOCTYPE html><html><body>${toHtml(body)}</body></html>` },
     },
     attachments: describeParts(listUsed(draft, body)),

@@ -1,5 +1,6 @@
 // Completes addresses from the contacts, from people whom the user has written to or heard from, and from colleagues.
 
+import { loadModule } from "../modules.js";
 import { call, capability, from } from "../jmap/connection.js";
 import { isOwnAddress } from "../mail/identities.js";
 import { findRole } from "../mail/mailboxes.js";
@@ -40,7 +41,7 @@ async function loadPeople() {
 
 /** Return each address once with the sum of its weights, the most frequent first. */
 async function rankPeople(found) {
-  const { foldText } = await import("../contacts/cards.js");
+  const { foldText } = await loadModule("contacts/cards.js");
   /** @type {Map<string, Person>} */
   const known = new Map();
   for (const { name, email, weight } of found) {
@@ -64,7 +65,7 @@ export function rememberRecipients(recipients) {
 async function findInPastMail(text) {
   people ??= loadPeople();
   try {
-    const [known, { foldText }] = await Promise.all([people, import("../contacts/cards.js")]);
+    const [known, { foldText }] = await Promise.all([people, loadModule("contacts/cards.js")]);
     const wanted = foldText(text).split(/[\s,]+/).filter(Boolean);
     return known.filter((person) => wanted.every((part) => person.words.some((word) => word.startsWith(part))));
   } catch {
@@ -75,7 +76,7 @@ async function findInPastMail(text) {
 
 async function findInContacts(text) {
   try {
-    return await (await import("../contacts/completion.js")).findContacts(text);
+    return await (await loadModule("contacts/completion.js")).findContacts(text);
   } catch {
     return { people: [], groups: [] };
   }

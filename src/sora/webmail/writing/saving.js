@@ -1,14 +1,16 @@
 // Saves the message that is being written: on the server after a pause, and in the browser until the server has it.
 
-import { call, MethodError } from "../jmap/connection.js";
+import { call, callEach, from, MethodError, Unreachable } from "../jmap/connection.js";
 import { describeFailure, destroyEmails } from "../mail/changes.js";
+import { learnEmails, learnThreads, LIST_PROPERTIES } from "../mail/emails.js";
 import { findIdentity } from "../mail/identities.js";
-import { loadMailboxes, findRole, mailboxName } from "../mail/mailboxes.js";
+import { loadMailboxes, findRole, isOfOthers, mailboxName } from "../mail/mailboxes.js";
 import { holdKeysFor } from "../early-keys.js";
 import { notify, offerUndo } from "../notices.js";
 import { changed, state } from "../store.js";
 import { t } from "../texts/texts.js";
 import { describeMissingUpload, describeSizeLimit, forgetCopy, isUntouched, keepCopy, makeMessageId, toEmail } from "./draft.js";
+import { adoptSavedParts, GET_PARTS, recoverParts } from "./saved-parts.js";
 
 const PAUSE = 2_000; // milliseconds without a change, after which a draft is saved
 const RETRY = 10_000;
@@ -16,6 +18,9 @@ const RETRY = 10_000;
 let timer = 0;
 /** What is being saved or sent: one after the other. @type {Promise<unknown>} */
 let work = Promise.resolve();
+
+/** The Emails that this page has replaced by later versions. @type {Set<string>} */
+const outdated = new Set();
 
 /** Uploads that are underway, by draft. @type {WeakMap<import("./draft.js").Draft, Promise<unknown>>} */
 const underway = new WeakMap();
@@ -81,6 +86,26 @@ async function findVersions(draft, mailboxId) {
   return answer.ids;
 }
 
+/** Return the Email that has replaced a saved draft which the page still shows, or else that draft itself. */
+export async function findLatestVersion(email) {
+  if (!email.messageId || isOfOthers(email)) return email;
+  try {
+    const [{ notFound }] = await queueWork(() => call(["Email/get", { ids: [email.id], properties: ["id"] }]));
+    if (!notFound?.length || !findRole("drafts")) return email;
+  } catch (error) {
+    if (error instanceof Unreachable && !outdated.has(email.id)) return email;
+    throw error;
+  }
+  const ids = await findVersions({ messageId: email.messageId[0] }, findRole("drafts").id);
+  const [emails, threads] = await call(
+    ["Email/get", { ids, properties: LIST_PROPERTIES }],
+    ["Thread/get", { "#ids": from(0, "/list/*/threadId") }],
+  );
+  learnThreads(threads);
+  learnEmails(emails);
+  return emails.list.sort((one, other) => one.receivedAt.localeCompare(other.receivedAt)).at(-1) ?? email;
+}
+
 /** Return a number that changes with what was written in an Email, and is the same before and after the server has stored it. */
 function sumContent({ subject, to, cc, bcc, attachments, bodyValues }) {
   const people = [to, cc, bcc].map((list) => (list ?? []).map(({ email }) => email));
@@ -133,7 +158,15 @@ export function beginAnew(draft, fate) {
   Object.assign(draft, { isRepetition: true, rivalIds: [], isUncertain: false, savedVersion: -1 });
 }
 
-async function store(draft) {
+/** Find other copies of the attachments whose blobs are gone, and mark those as failed that have none. */
+async function replaceLostFiles(draft, blobIds, mailboxId) {
+  const lost = draft.attachments.filter((one) => blobIds.includes(one.blobId));
+  for (const one of await recoverParts(lost, await findVersions(draft, mailboxId))) {
+    Object.assign(one, { blobId: null, failure: t("write.file-lost") });
+  }
+}
+
+async function store(draft, isAgain = false) {
   if (draft.isDiscarded) return false;
   if (draft.emailId && draft.version === draft.savedVersion) return true;
   draft.activity ||= "saving";
@@ -151,11 +184,21 @@ async function store(draft) {
     Object.assign(draft, { isUncertain: true, unconfirmedSums });
     // The page may be closed before the answer arrives.
     if (state.draft === draft) keepCopy(draft);
-    const [answer] = await call(["Email/set", { create: { draft: email }, destroy: replaced }]);
+    const [answer, saved] = await callEach(
+      ["Email/set", { create: { draft: email }, destroy: replaced }],
+      ...(email.attachments.length ? [["Email/get", { ids: ["#draft"], ...GET_PARTS }]] : []),
+    );
+    if (answer instanceof MethodError) throw answer;
     const refused = answer.notCreated?.draft;
     // If the server refuses the new version, it keeps the old ones.
     draft.isUncertain = Boolean(refused) && isUncertain;
+    if (refused?.type === "blobNotFound" && !isAgain) {
+      await replaceLostFiles(draft, refused.notFound, drafts.id);
+      return await store(draft, true);
+    }
     if (refused) throw new MethodError(refused.type, refused.description);
+    if (saved?.list?.length) adoptSavedParts(draft, email.attachments, saved.list[0].bodyStructure);
+    for (const id of replaced) outdated.add(id);
     draft.emailId = answer.created.draft.id;
     draft.savedVersion = version;
     draft.savedAt = Date.now();
@@ -179,8 +222,12 @@ export async function closeDraft() {
   const { draft } = state;
   if (!draft) return true;
   const failed = draft.attachments.filter((one) => one.failure && one.waitsFor !== "connection");
-  await finishUploads(draft);
-  if (!isUntouched(draft) && !(await saveDraft(draft))) return false;
+  // The user can go on writing while a version is being saved.
+  do {
+    await finishUploads(draft);
+    if (isUntouched(draft)) break;
+    if (!(await saveDraft(draft))) return false;
+  } while (draft.version !== draft.savedVersion);
   if (draft.attachments.some((one) => one.failure && !failed.includes(one))) {
     // The saved draft lacks a file that the user expects in it.
     draft.failure = describeMissingUpload(draft);

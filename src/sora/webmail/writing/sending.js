@@ -1,5 +1,6 @@
 // Sends messages, now or later, and takes them back.
 
+import { prepareParser } from "../content/parse-html.js";
 import { call, changeObjects, from, MethodError, offers, Unreachable } from "../jmap/connection.js";
 import { changeEmails, describeFailure, destroyEmails } from "../mail/changes.js";
 import { learnThreads, loadThread } from "../mail/emails.js";
@@ -12,7 +13,7 @@ import { t } from "../texts/texts.js";
 import { mediumDate } from "../times.js";
 import { askToConfirm } from "../views/confirm.js";
 import { openSavedDraft } from "./answering.js";
-import { describeMissingUpload, forgetCopy, listRecipients } from "./draft.js";
+import { describeLanguage, describeMissingUpload, forgetCopy, listRecipients } from "./draft.js";
 import { rememberRecipients } from "./people.js";
 import { findReminder } from "./reminders.js";
 import { beginAnew, finishUploads, provideRole, queueWork, readFate, saveDraft } from "./saving.js";
@@ -130,7 +131,7 @@ function describeFiling(drafts, sent) {
 /** Send at once a message that the page has written itself. If the server refuses, no draft remains. */
 export async function sendEmail(identity, content, originId = "") {
   const [sent, drafts] = [await provideRole("sent"), await provideRole("drafts")];
-  const email = { ...content, mailboxIds: { [drafts.id]: true }, keywords: { $draft: true, $seen: true } };
+  const email = { ...content, ...describeLanguage(), mailboxIds: { [drafts.id]: true }, keywords: { $draft: true, $seen: true } };
   const [{ created }] = await changeObjects(["Email/set", { create: { email } }]);
   const create = { sending: { identityId: identity.id, emailId: created.email.id } };
   try {
@@ -145,6 +146,11 @@ export async function sendEmail(identity, content, originId = "") {
 async function submit(draft, sendAt) {
   const [sent, drafts] = [await provideRole("sent"), await provideRole("drafts")];
   if (draft.isDiscarded || draft.isRepetition) return;
+  if (draft.attachments.some((one) => one.failure)) {
+    // Saving has found that the server no longer has a file.
+    draft.failure = describeMissingUpload(draft);
+    return;
+  }
   if (draft.version !== draft.savedVersion) {
     // The saved message would leave without the change, but to the changed recipients.
     draft.failure = t("write.changed-meanwhile");
@@ -217,7 +223,7 @@ async function reopenWaiting(id, emailId, origin) {
   // The page may know the conversation only as it was before this message.
   learnThreads(threads);
   const [email] = found.list;
-  await loadThread(email.threadId);
+  await Promise.all([loadThread(email.threadId), prepareParser()]);
   state.draft ??= await openSavedDraft(state.emails.get(emailId));
   changed();
 }

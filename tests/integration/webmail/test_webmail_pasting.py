@@ -1,0 +1,120 @@
+"""What leaves of pasted text and of typed addresses."""
+
+import json
+from email import message_from_bytes, policy
+from typing import Any
+
+from tests.integration.webmail.page_actions import PASTE, SAVE, begin_message
+from tests.integration.webmail.sample_mail import make_message
+from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser
+from tests.support.long import long_test
+
+FIELD = "document.querySelector('.composer .text')"
+DOCUMENT = """<b style="font-weight: normal; font-family: Arial"><p><font size="7">Now</font>
+<span style="text-decoration: line-through; font-size: 30pt">900</span> <span style="font-weight: 700">700</span>
+<span hidden>secret</span></p></b>"""
+SHEET = """<style>td { color: black; font-size: 11pt } .loss { color: red; background: yellow; text-align: right }
+</style><table width="900"><tr><td>Rent<td class="loss">-5</table>"""
+WORD_LIST = "".join(
+    f"<p style='mso-list:l0 level{level} lfo1'><![if !supportLists]><span>{mark}&nbsp;</span><![endif]>{text}</p>"
+    for level, mark, text in ((1, "3.", "Fruit"), (2, "o", "Pears"), (1, "4.", "Tea"), (2, "4.1", "Green"))
+)
+WORD_PICTURES = """<!--<v:shape id="Logo" o:spid="_x0000_i2">--><img src="file:///a.png" v:shapes="Logo">
+<img src="file:///cropped.png" v:shapes="_x0000_i1">"""
+RTF = r"{\pict\shplid1\piccropl9\pngblip 89504e4701}{\pict\shplid2\piccropl0\pngblip 89504e4702}"
+HOSTILE = """<style>p { background: url(https://example.net/a); position: fixed }</style><script>window.ran = 1</script>
+<p class="quotation" data-style="position: fixed"><a href="javascript:window.ran = 1">Text</a>
+<img src="https://example.net/b" onerror="window.ran = 1"></p>"""
+ADDRESSES = """<p>(www.example.net/a), https://example.net/<b>b</b><sup>1</sup> http://[broken</p>
+<p>cy@example.net <a href="https://example.net/c">https://example.net/d</a></p>"""
+
+
+def paste(user: WebmailUser, markup: str, rtf: str = "") -> None:
+    user.browser.run(PASTE % json.dumps([".composer .text", {"text/html": markup, "text/rtf": rtf}, ""]))
+
+
+def forget_policy_notes(user: WebmailUser) -> None:
+    """Chromium logs the styles that its own editor tries to write, and each `onerror` that it only parses."""
+    notes = ("inline style", "Blocked script execution")
+    user.browser.errors[:] = [one for one in user.browser.errors if not any(note in one for note in notes)]
+
+
+@long_test
+class PastingTests(WebmailTests):
+    def take_draft(self, user: WebmailUser) -> tuple[str, str, Any]:
+        """Return the HTML, the plain text and the whole of the open draft as the server has it, and empty the text."""
+        user.browser.run(SAVE)
+        draft: Any = message_from_bytes(self.read_all("Drafts")[0], policy=policy.default)
+        user.browser.run(f"{FIELD}.replaceChildren(), {FIELD}.focus()")
+        return draft.get_body(("html",)).get_content(), draft.get_body(("plain",)).get_content(), draft
+
+    def paste_formats(self, user: WebmailUser) -> None:
+        paste(user, DOCUMENT + SHEET)
+        user.browser.write("Regards")
+        markup, text, _ = self.take_draft(user)
+        self.assertRegex(markup, r"<p>Now\s+<s>900</s> <b>700</b>")
+        self.assertRegex(markup, r'right; background-color: rgb\(255, 255, 0\);"><span style="color: rgb\(255, 0, 0')
+        self.assertRegex(markup, "</table>.*Regards")
+        self.assertNotRegex(markup, "font|secret|width")
+        self.assertIn("Now ~~900~~ 700", text)
+
+    def paste_from_word(self, user: WebmailUser) -> None:
+        paste(user, WORD_LIST + WORD_PICTURES, RTF)
+        user.wait_for_text("Some pictures could not be pasted.")
+        user.wait(f"{FIELD}.querySelector('img').src.startsWith('http')")
+        _, text, draft = self.take_draft(user)
+        self.assertEqual(text.splitlines(), ["3. Fruit", "   * Pears", "4. Tea", "4.1\xa0Green"])
+        self.assertEqual([one.get_content() for one in draft.walk() if one.get_filename()], [b"\x89PNG\x02"])
+
+    def paste_within_line(self, user: WebmailUser) -> None:
+        user.browser.write("ab")
+        user.browser.press("ArrowLeft")
+        paste(user, '<p style="color: red">one</p><p style="color: blue">two</p>')
+        user.browser.run("document.execCommand('undo'), document.execCommand('redo')")
+        markup, text, _ = self.take_draft(user)
+        self.assertRegex(markup, r'255, 0, 0\);">one.*0, 0, 255\);">two')
+        self.assertEqual(text.split(), ["aone", "twob"])
+
+    async def test_pasted_text_keeps_its_formats_and_loses_fonts_sizes_and_active_content(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            user.sign_in()
+            begin_message(user, "zoe@example.net")
+            self.paste_formats(user)
+            self.paste_from_word(user)
+            self.paste_within_line(user)
+            paste(user, HOSTILE)
+            markup, text, _ = self.take_draft(user)
+            self.assertNotRegex(markup, "example.net|fixed|window|quotation")
+            self.assertEqual((text.strip(), user.browser.run("'ran' in window")), ("Text", False))
+            forget_policy_notes(user)
+
+        await self.visit(visit)
+
+    async def test_addresses_are_links_in_shown_html_and_in_a_reply(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            self.answers.deliver(make_message("Plan", ADDRESSES, more="Content-Type: text/html\r\n"))
+            user.sign_in()
+            user.open_message("Plan")
+            user.wait(frame := "document.querySelector('iframe.mail[data-filled]')")
+            self.assertEqual(
+                user.browser.run(f"[...{frame}.contentDocument.links].map((one) => one.href.replace('https://', ''))"),
+                ["www.example.net/a", "example.net/b", "example.net/b", "mailto:cy@example.net", "example.net/c"],
+            )
+            user.click("Reply")
+            user.wait("document.activeElement.matches('.text')")
+            user.browser.write("See https://example.org/typed. ")
+            user.click("Link")
+            user.wait("document.activeElement.name === 'address'")
+            user.browser.write("https://example.org/13")
+            user.browser.press("Enter")
+            user.wait(f"{FIELD}.querySelector('a').href.endsWith('/13')")
+            user.browser.press("ArrowLeft")
+            user.browser.write("2")
+            markup, _, draft = self.take_draft(user)
+            for address in ("https://example.org/typed", "https://example.org/123"):
+                self.assertIn(f'<a href="{address}">{address}</a>', markup)
+            self.assertRegex(markup, "<blockquote [^>]*border-left")
+            self.assertEqual(draft["Accept-Language"], "en")
+            forget_policy_notes(user)
+
+        await self.visit(visit)
