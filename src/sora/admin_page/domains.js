@@ -124,7 +124,8 @@ function domainCard(shown) {
       ),
     ),
   ];
-  const isPrepared = (shown.plan ?? shown.terms?.saved)?.state === "prepared";
+  const owner = shown.plan ?? shown.terms?.saved;
+  const isPrepared = owner?.state === "prepared" || owner?.prepared_domains?.includes(domain);
   const noDkim = getDomain() ? t("domains.ask-for-dkim") : t("domains.no-dkim", { domain });
   return html`<section class="card">
       <h2 id="records-title" tabindex="-1">${t("domains.records", { domain })}</h2>
