@@ -2,7 +2,6 @@
 
 import { findAction } from "../actions/actions.js";
 import { markEmails } from "../actions/marking.js";
-import { prepareParser } from "../content/parse-html.js";
 import { html, nothing, repeat } from "../templates.js";
 import { describeFailure } from "../mail/changes.js";
 import { areTwins, findOpenRow, joinNames, omitTwins } from "../mail/conversations.js";
@@ -115,8 +114,6 @@ async function load(opened) {
   if (isFirst) afterDrawing(revealUnread);
   if (isFirst && state.route.page === "search" && emails.length > 1) unfoldMatches(opened, emails);
   changed();
-  // So a reply can be begun even if the connection is lost meanwhile.
-  if (!opened.failure) prepareParser().catch(() => {});
   prefetchNext(opened.thread);
 }
 
