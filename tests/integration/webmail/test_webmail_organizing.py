@@ -208,6 +208,7 @@ class OrganizingTests(FolderTests):
             self.exchange_receipts(user)
             self.answer_as_team(user)
 
+        self.tables += '[submission]\nundo_delay = "1h"\n'
         await self.create_team()
         await self.visit(visit)
 
