@@ -105,6 +105,21 @@ class CustomerTests(OrganisationCase):
             self.assertEqual(self.call_ok("PATCH", f"/organisations/{domain}", {"state": "active"})["state"], "locked")
             self.assertTrue(self.is_served(domain))
 
+    def test_end_of_a_lock_does_not_activate_a_prepared_alias_domain(self) -> None:
+        self.call_ok("POST", "/organisations", {"domain": "old.example"})
+        self.call_ok("PUT", "/domains/old.example/alias", {"main_domain": "firm.example"})
+        self.set_terms(state="locked")
+        self.assertEqual((self.set_terms(state="active")["state"], self.is_served("old.example")), ("active", False))
+
+    def test_alias_of_a_prepared_further_domain_is_activated_with_it(self) -> None:
+        self.call_ok("POST", "/organisations", {"domain": "third.example"})
+        self.call_ok("PUT", "/domains/firm.example/links/third.example")
+        self.call_ok("PUT", "/domains/old.example/alias", {"main_domain": "third.example"})
+        self.create(KIM)
+        self.assertFalse(self.is_served("old.example"))
+        self.call_ok("PATCH", "/organisations/third.example", {"state": "active"})
+        self.assertTrue(self.is_served("old.example"))
+
     def test_alias_domain_does_not_end_its_whole_customer(self) -> None:
         self.call_ok("PUT", "/domains/old.example/alias", {"main_domain": "firm.example"})
         refusal = self.refused(409, "PATCH", "/organisations/old.example", {"state": "ended"})

@@ -184,13 +184,11 @@ BEGIN
     PERFORM refuse_moving_domains(ARRAY[of_domain]);
     PERFORM make_customer(of_domain) WHERE terms <> '{}';
     former := provide_organisation(of_domain);
-    IF terms ->> 'state' = 'active' THEN
-        UPDATE domains SET is_prepared = false WHERE is_prepared AND of_domain IN (domain, main_domain);
-        IF FOUND THEN
-            -- Activating a further domain does not lift a lock.
-            terms := terms - 'state';
-            PERFORM announce_organisation(ARRAY(SELECT domain FROM domains WHERE organisation_id = former.id));
-        END IF;
+    IF terms ->> 'state' = 'active' AND (SELECT is_prepared FROM domains WHERE domain = of_domain) THEN
+        UPDATE domains SET is_prepared = false WHERE of_domain IN (domain, main_domain);
+        -- Activating a further domain does not lift a lock.
+        terms := terms - 'state';
+        PERFORM announce_organisation(ARRAY(SELECT domain FROM domains WHERE organisation_id = former.id));
     END IF;
     wanted := jsonb_populate_record(former, terms);
     UPDATE organisations
