@@ -142,10 +142,10 @@ class ScriptOutcomes:
                     await self._add_notifications(arrival, action, message, filed, sending)
         if redirects:
             counted = await self._add_redirects(arrival, redirects, message, examined, sending)
-            if counted is None:
+            # A lock may last until the organisation ends, so the queue must not have the only copy.
+            if counted is None or not (filed or arrival.recipient.organisation_state.rules.sends_mail):
                 filed.insert(0, FiledCopy(arrival.recipient.inbox))
-            else:
-                remember += counted
+            remember += counted or ()
         return FilingDecision(
             copies=await self._merge_copies(arrival.recipient, filed),
             messages_to_send=tuple(sending),

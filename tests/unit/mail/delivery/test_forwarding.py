@@ -441,6 +441,12 @@ class OtherOrganisationTests(SecondDomainCase):
         self.assertEqual(self.deliver_to_list(), ([1, 0], [self.zoe]))
         self.assertEqual(self.count(INFO), [1])
 
+    def test_redirect_in_a_locked_organisation_is_queued_and_keeps_one_copy(self) -> None:
+        self.script(f'redirect "{EVE}";')
+        self.successResultOf(self.store.domains.set_terms("example.org", {"state": OrganisationState.LOCKED}))
+        self.send(MAIL, to=ANN)
+        self.assertEqual((self.count(ANN), [one.recipient for one in self.list_queued()]), ([1], [EVE]))
+
     def test_list_of_a_locked_organisation_queues_the_copies_for_outside_members(self) -> None:
         self.forward(INFO, BOB, EVE, is_list=True)
         self.successResultOf(self.store.domains.set_terms("example.org", {"state": OrganisationState.LOCKED}))
