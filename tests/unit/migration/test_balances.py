@@ -54,6 +54,13 @@ class MaildirBalanceTests(AccountCase):
         self.assert_balance(self.run_import(delete=True), source=4, here=3, left_out=1)
         self.assertEqual(self.count_mail(), {"INBOX": 1, "Job": 2})
 
+    def test_new_mail_does_not_follow_its_mailbox_into_the_trash(self) -> None:
+        self.run_import()
+        self.get_result(self.store.mailboxes.rename(self.account.id, "Work", "Trash/Work"))
+        self.made.add(".Work", mail("New"), 2, "")
+        self.assert_balance(self.run_import(), source=4, here=4)
+        self.assertEqual(self.count_mail(), {"INBOX": 2, "Trash/Work": 1, "Work": 2})
+
     def test_invalid_script_is_missing(self) -> None:
         (self.made.path / "bad.sieve").write_text("nonsense")
         balance = self.run_import(sieve_path=str(self.made.path)).open_balance()
@@ -92,6 +99,12 @@ class FileBalanceTests(AccountCase):
         self.get_result(self.store.mailboxes.rename(self.account.id, "Work", "Job"))
         self.assert_balance(self.run_import(), source=2, here=2)
         self.assertEqual(self.count_mail(), {"Job": 2})
+
+    def test_new_mail_does_not_follow_its_mailbox_into_the_trash(self) -> None:
+        self.run_import(size_max=500)
+        self.get_result(self.store.mailboxes.rename(self.account.id, "Work", "Trash/Work"))
+        self.assert_balance(self.run_import(), source=2, here=2)
+        self.assertEqual(self.count_mail(), {"Trash/Work": 1, "Work": 2})
 
     def test_unreadable_file_may_hide_mail(self) -> None:
         (self.folder / "old.pst").write_bytes(b"!BDN")

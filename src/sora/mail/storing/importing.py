@@ -3,7 +3,7 @@
 An import can be repeated: a message is recognised by its hash and date, so an interrupted import stores nothing twice.
 """
 
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import Final
 
@@ -96,6 +96,11 @@ class LostMailbox:
     """Above all modseqs that it may have assigned."""
     messages: Mapping[int, MessageFingerprint]
     """The known messages by UID."""
+
+
+def is_below_trash(row: MailboxRow, rows: Iterable[MailboxRow]) -> bool:
+    """Tell whether a mailbox was deleted in the way of mail programs. Imported mail must not follow it there."""
+    return any(other.special_use == "\\Trash" and row.name.startswith(f"{other.name}/") for other in rows)
 
 
 def count_skipped_numbers(seconds: float) -> int:

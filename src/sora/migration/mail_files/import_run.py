@@ -15,7 +15,13 @@ from sora.mail.account_report import AccountReport
 from sora.mail.address_directory import provide_account
 from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name
 from sora.mail.storing.batches import is_fatal, raise_over_quota
-from sora.mail.storing.importing import ForeignMessage, MailboxImporter, MessageFingerprint, StorableMessage
+from sora.mail.storing.importing import (
+    ForeignMessage,
+    MailboxImporter,
+    MessageFingerprint,
+    StorableMessage,
+    is_below_trash,
+)
 from sora.migration.bulk_run import BulkRun
 from sora.migration.import_root import open_root
 from sora.migration.mail_files.reading import FileMessage, MailFiles, UnreadableFilePart, examine_all
@@ -214,7 +220,8 @@ class _FilesImport:
     async def _provide_mailbox(self, name: str) -> MailboxRow | None:
         """Return the mailbox that an earlier import of these files has filled, or else the one with this name."""
         key = "files " + hashlib.sha256(json.dumps([os.path.abspath(self._report.path), name]).encode()).hexdigest()
-        if self._options.into is None and (row := self._rows.get(MailboxId(int(self._recorded_ids.get(key, 0))))):
+        row = self._rows.get(MailboxId(int(self._recorded_ids.get(key, 0))))
+        if self._options.into is None and row is not None and not is_below_trash(row, self._rows.values()):
             return row
         if self._options.dry_run:
             name = normalize_mailbox_name(name)

@@ -17,7 +17,7 @@ from sora.mail.account_report import AccountReport
 from sora.mail.address_directory import provide_account
 from sora.mail.import_balance import NOT_CHOSEN_TEXT, REMOVED_HERE_TEXT
 from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name, validate_mailbox_name
-from sora.mail.storing.importing import IMPORT_ACTOR
+from sora.mail.storing.importing import IMPORT_ACTOR, is_below_trash
 from sora.migration.bulk_run import BulkRun
 from sora.migration.maildir import acl_file, courier, scripts, subscriptions_file
 from sora.migration.maildir.folder_names import FolderLayout
@@ -158,8 +158,9 @@ class AccountImport:
         records, rows_by_id = self._state.list_mailboxes(), {int(row.id): row for row in rows.values()}
         for name, record in records.items():
             row = rows_by_id.get(record.id)
-            is_recorded = row is not None and row.name in records and records[row.name].id == row.id
-            if row is not None and row.uid_validity == record.uid_validity and not is_recorded:
+            if row is None or (row.name in records and records[row.name].id == row.id):
+                continue
+            if row.uid_validity == record.uid_validity and not is_below_trash(row, rows.values()):
                 self._local_names[name] = row.name
 
     def _make_hint(self, root: int, entries: list[MaildirFolder | MaildirComplaint]) -> str:

@@ -65,8 +65,9 @@ class AccountPull:
                     context.add_copy(message)
         try:
             await self._pull_mailboxes(pulls)
+            await self._look_for_moved_mail(pulls, choices)
             is_stopped = False
-        except (RemoteAway, OverQuota) as error:
+        except (RemoteAway, RemoteRefused, OverQuota) as error:
             report.add_problem(report.path, str(error))
             is_stopped = True
         await context.read_mailboxes()
@@ -159,6 +160,19 @@ class AccountPull:
         finally:
             for reason, places in failed.items():
                 self._report.add_problem(format_places(places), reason)
+
+    async def _look_for_moved_mail(self, pulls: Sequence[MailboxPull], choices: Sequence[MailboxToPull]) -> None:
+        """Report where mail may be that has left a mailbox before its turn: in a finished mailbox, or in a new one."""
+        if not any(pull.has_shrunk() for pull in pulls):
+            return
+        known = {choice.remote.wire_name for choice in choices}
+        mailboxes, _ = await self._run_in_thread(self._context.remote.list_mailboxes)
+        places = [decode_name(mailbox) for mailbox in mailboxes if mailbox.wire_name not in known]
+        places += [pull.place for pull in pulls if await pull.has_grown()]
+        if places:
+            self._report.add_doubt(
+                format_places(places), "mail may have been moved there meanwhile: repeat the command"
+            )
 
     async def _copy_settings(self, pulls: Sequence[MailboxPull]) -> None:
         """Give the mailboxes here the subscriptions and special uses that they have there."""

@@ -19,7 +19,13 @@ from sora.core.errors import OverQuota
 from sora.mail.import_balance import REMOVED_HERE_TEXT, VIEW_TEXT
 from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name
 from sora.mail.storing.batches import raise_over_quota, split_batches
-from sora.mail.storing.importing import ForeignMessage, MailboxNumbering, MessageFingerprint, StorableMessage
+from sora.mail.storing.importing import (
+    ForeignMessage,
+    MailboxNumbering,
+    MessageFingerprint,
+    StorableMessage,
+    is_below_trash,
+)
 from sora.migration.mail_files.reading import examine_all
 from sora.migration.pull.names import MailboxToPull, decode_name, is_groupware_folder
 from sora.migration.pull.pull_context import PullContext
@@ -59,6 +65,7 @@ class MailboxPull:
         """Whether the server has listed all messages, so that the others are deleted there."""
         self._counted: int | None = None
         """The number of messages by STATUS."""
+        self._first_count = 0
         self._listing: RemoteListing | None = None
         self._view_uid_next = 0
         self._labelled_count = 0
@@ -74,6 +81,7 @@ class MailboxPull:
         """Ask how much the mailbox has, before any mailbox is copied."""
         remote = self._context.remote
         self._counted = await self._run_in_thread(remote.count_messages, self.to_pull.remote)
+        self._first_count = self._counted or 0
         if self.to_pull.is_view and not self._is_gmail:
             # Later mail waits for the next run, because its own mailbox may be done when it arrives.
             with suppress(RemoteRefused):
@@ -136,6 +144,17 @@ class MailboxPull:
 
     # ------------------------------------------------------------ what the source has
 
+    def has_shrunk(self) -> bool:
+        """Tell whether messages have left the mailbox there between the beginning of the run and their turn."""
+        return self._listing is not None and self._listing.status.messages + self._labelled_count < self._first_count
+
+    async def has_grown(self) -> bool:
+        """Ask whether the mailbox there has more messages than at its turn."""
+        if self._listing is None or not self.shows_all:
+            return False
+        count = await self._run_in_thread(self._context.remote.count_messages, self.to_pull.remote)
+        return (count or 0) > self._listing.status.messages + self._labelled_count
+
     async def _open_remote(self) -> RemoteMailboxStatus:
         return await self._run_in_thread(self._context.remote.session.open_mailbox, self.to_pull.remote)
 
@@ -192,11 +211,9 @@ class MailboxPull:
     def find_local_mailbox(self) -> MailboxRow | None:
         """Return the mailbox that gets the mail, if it exists: the recorded one, unless the options name another."""
         rows, head, to_pull = self._context.rows, self.progress.head, self.to_pull
-        if head.mailbox in rows and head.chosen_name in ("", to_pull.name):
-            # Mail programs delete a mailbox by moving it below the trash. New mail must not follow it there.
-            trash = tuple(f"{row.name}/" for row in rows.values() if row.special_use == "\\Trash")
-            if not rows[head.mailbox].name.startswith(trash):
-                return rows[head.mailbox]
+        recorded = rows.get(head.mailbox)
+        if recorded and head.chosen_name in ("", to_pull.name) and not is_below_trash(recorded, rows.values()):
+            return recorded
         name = normalize_mailbox_name(to_pull.name)
         by_use = (row for row in rows.values() if to_pull.found_by_use and row.special_use == to_pull.special_use)
         return next(by_use, None) or next((row for row in rows.values() if row.name == name), None)

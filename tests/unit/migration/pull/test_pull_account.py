@@ -64,6 +64,23 @@ class FailedMessageTests(ServiceCase):
         service.body_fault = delete_second
         self.assert_balance(self.pull(service), source=1, here=1)
 
+    def assert_move_is_noticed(self, target: str) -> None:
+        service = ImapService(INBOX=[1], Work=[1, 2])
+
+        def move_second(command: str) -> None:
+            if command == 'EXAMINE "Work"' and 2 in service.mail["Work"]:
+                service.mail.setdefault(target, {})[2] = service.mail["Work"].pop(2)
+
+        service.command_fault = move_second
+        self.assertFalse(self.pull(service).open_balance().is_complete)
+        self.assert_balance(self.pull(service), source=3, here=3)
+
+    def test_copy_is_incomplete_if_mail_is_moved_to_a_finished_mailbox_during_the_run(self) -> None:
+        self.assert_move_is_noticed("INBOX")
+
+    def test_copy_is_incomplete_if_mail_is_moved_to_a_new_mailbox_during_the_run(self) -> None:
+        self.assert_move_is_noticed("New")
+
     def test_pull_continues_after_a_mailbox_that_cannot_be_opened(self) -> None:
         service = ImapService(INBOX=[1], Work=[1])
         service.command_fault = {'EXAMINE "INBOX"': "* BYE"}.get
