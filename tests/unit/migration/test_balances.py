@@ -66,6 +66,12 @@ class MaildirBalanceTests(AccountCase):
         balance = self.run_import(sieve_path=str(self.made.path)).open_balance()
         self.assertEqual(balance.verdict, "1 filter scripts exist only at the source.")
 
+    def test_import_with_a_problem_is_incomplete_even_if_the_numbers_agree(self) -> None:
+        report = AccountReport(ANN, "there", problems=["the password is refused"])
+        balance = report.open_balance()
+        report.close_balance()
+        self.assertFalse(balance.is_complete)
+
     def test_mail_that_is_missing_without_a_known_reason_is_a_problem(self) -> None:
         report = AccountReport(ANN, "there")
         report.open_balance().messages.source = 2

@@ -118,6 +118,15 @@ class HiddenMailTests(ServiceCase):
         self.assertIn("INBOX: the server shows 6 messages, and may hide older ones", remark)
         self.assertFalse(report.open_balance().is_complete)
 
+    def test_copy_stays_when_new_mail_pushes_its_message_beyond_the_limit(self) -> None:
+        self.pull(ImapService(INBOX=[1, 2]))
+        service = ImapService(INBOX=range(1, 6))
+        service.capabilities, service.window = "MESSAGELIMIT=3", 3
+        self.assertEqual((self.pull(service, delete=True).deleted, self.count_mail()), (0, {"INBOX": 5}))
+
+    def test_server_that_lists_no_inbox_may_hide_mail(self) -> None:
+        self.assertFalse(self.pull(ImapService(Work=[1])).open_balance().is_complete)
+
     def test_dry_run_gives_the_balance_without_downloading(self) -> None:
         self.pull(ImapService(INBOX=[1]))
         service = ImapService(INBOX=[1, 2], Work=[1])

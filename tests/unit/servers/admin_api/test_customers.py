@@ -120,6 +120,25 @@ class CustomerTests(OrganisationCase):
         self.call_ok("PATCH", "/organisations/third.example", {"state": "active"})
         self.assertTrue(self.is_served("old.example"))
 
+    def test_domain_that_has_only_a_key_is_taken(self) -> None:
+        self.key("third", domain="third.example")
+        self.refused(409, "POST", "/organisations", {"domain": "third.example"})
+
+    def test_operators_domain_becomes_a_customers_by_a_link(self) -> None:
+        self.call_ok("PUT", "/domains/other.example/links/firm.example")
+        self.assertTrue(self.is_customer("other.example"))
+
+    def test_prepared_further_domain_does_not_end_its_whole_customer(self) -> None:
+        self.call_ok("POST", "/organisations", {"domain": "third.example"})
+        self.call_ok("PUT", "/domains/firm.example/links/third.example")
+        self.refused(409, "PATCH", "/organisations/third.example", {"state": "ended"})
+
+    def test_prepared_further_domain_stays_prepared_after_unlinking(self) -> None:
+        self.call_ok("POST", "/organisations", {"domain": "third.example"})
+        self.call_ok("PUT", "/domains/firm.example/links/third.example")
+        self.successResultOf(self.store.domains.unlink_domain("third.example"))
+        self.assertEqual(self.call_ok("GET", "/organisations/third.example")["state"], "prepared")
+
     def test_alias_domain_does_not_end_its_whole_customer(self) -> None:
         self.call_ok("PUT", "/domains/old.example/alias", {"main_domain": "firm.example"})
         refusal = self.refused(409, "PATCH", "/organisations/old.example", {"state": "ended"})
