@@ -162,7 +162,7 @@ start_provider() {
     systemd-run /usr/lib/sora/bin/python $HERE/openid_provider.py /root/token
     wait_for test -s /root/token
     systemctl start sora
-    sora-admin accounts create --email you@example.org
+    echo "$PASSWORD" | sora-admin accounts create --email you@example.org --password-stdin
 }
 
 # ---------------------------------------------------------------- buckets
