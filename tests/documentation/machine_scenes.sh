@@ -183,6 +183,7 @@ lose_host_with_bucket() {
 prepare_bucket() {
     create_bucket mail
     printf '[embedded]\nstate = "/var/lib/sora"\n' > /etc/sora.toml
+    systemctl start sora
     for name in access secret; do echo $name | install -D -m 640 -g sora /dev/stdin /etc/sora/s3-$name-key; done
 }
 
