@@ -70,6 +70,12 @@ async def create_customer(caller: AdministrationCaller, domain: str, terms: Mapp
     taken = AccountExists(f"{domain} is taken: `sora-admin organisations show {domain}` shows its owner")
     if await is_known_domain(caller, domain):
         raise taken
+    organisation = await find_organisation(caller, domain)
+    if organisation is not None and organisation.is_customer:
+        raise taken
+    for services in await list_domain_services(caller, None):
+        if await services.store.domains.is_administered(domain):
+            raise AccountExists(f"{domain} is taken: an API key, an administrator or a master has rights in it")
     caller = await enter_common_cell(caller, [domain], _SPREAD_REFUSAL)
     if not await caller.services.store.domains.create_organisation(domain, terms):
         raise taken

@@ -234,6 +234,8 @@ class OneKey:
 async def revoke_api_key(caller: AdministrationCaller, command: OneKey) -> None:
     """Revoke an API key at once. The record of its calls is kept."""
     await (await _find_key_store(caller, command.name)).revoke(command.name)
+    if any(key.name == command.name for key in await list_all_keys(caller)):
+        caller.notices.add(f"another cell has a further key {command.name}: repeat this to revoke it too")
 
 
 async def _find_key_store(caller: AdministrationCaller, name: str) -> ApiKeyStore:

@@ -72,7 +72,7 @@ class DomainOwnerCheck:
                 if known is not None and _get_domain(known.address) in own:
                     return True
                 has_strangers = True
-        if await self._is_administered(domain):
+        if await self._target.domains.is_administered(domain):
             return False
         # On a new server, the operator may have created accounts before the restore.
         if not await self._is_same_database():
@@ -103,15 +103,6 @@ class DomainOwnerCheck:
                     known = await self._source.accounts.find_account(row.permanent_id)
                     yield row, None if known is None or known.is_purged else known
             after = page[-1].address
-
-    async def _is_administered(self, domain: str) -> bool:
-        """Tell whether an API key, an administrator or a master is limited to a domain."""
-        domains = {key.domain for key in await self._target.api_keys.list_keys()}
-        for person in await self._target.administrators.list_administrators():
-            domains.update(person.domains or ())
-        for master in await self._target.masters.list_masters():
-            domains.update(master.domains)
-        return domain in domains
 
     async def _is_same_database(self) -> bool:
         return await self._target.accounts.read_salt_key() == await self._source.accounts.read_salt_key()

@@ -103,6 +103,9 @@ class DomainLinkStore(Protocol):
     def is_in_use(self, domain: str) -> "Deferred[bool]":
         """Return whether a domain is an alias or has addresses, whatever the state of its organisation."""
 
+    def is_administered(self, domain: str) -> "Deferred[bool]":
+        """Return whether an API key, an administrator or a master is limited to a domain."""
+
     def delete_domain(self, domain: str) -> "Deferred[None]":
         """Delete the record of an unused domain with its quota and rules; with its last domain, the organisation."""
 

@@ -82,6 +82,10 @@ class CustomerTests(OrganisationCase):
             self.refused(409, "POST", "/organisations", {"domain": f"{name}.example", "max_accounts": 1})
         self.assertEqual(self.call_ok("GET", "/organisations"), before)
 
+    def test_order_for_a_domain_that_somebody_administers_is_refused(self) -> None:
+        self.call_ok("PUT", f"/administrators/{ZOE}", {"domains": ["other.example", "new.example"]})
+        self.assertIn("has rights", self.refused(409, "POST", "/organisations", {"domain": "new.example"})["detail"])
+
     def test_further_domains_of_a_prepared_customer_are_activated_with_it(self) -> None:
         self.call_ok("POST", "/organisations", {"domain": "new.example"})
         self.call_ok("PUT", "/domains/new.example/links/third.example")

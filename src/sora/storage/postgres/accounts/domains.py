@@ -49,6 +49,12 @@ UPDATE domains SET has_had_addresses = false
 """)
 _HAS_UNKNOWN_PAST: Final = SqlStatement("SELECT 1 FROM domains WHERE domain = %(domain)s AND has_had_addresses IS NULL")
 _IS_IN_USE: Final = SqlStatement("SELECT domain_is_served(%(domain)s)")
+_IS_ADMINISTERED: Final = SqlStatement("""
+SELECT 1 FROM api_keys WHERE domain = %(domain)s
+ UNION SELECT 1 FROM masters WHERE %(domain)s = ANY (domains)
+ UNION SELECT 1 FROM administrators
+        WHERE %(domain)s = ANY (domains) AND account_id NOT IN (SELECT account_id FROM absent_accounts)
+""")
 _ORGANISATION: Final = SqlStatement("SELECT list_organisation_domains(%(domain)s)")
 _ORGANISATIONS: Final = SqlStatement(
     "SELECT array_agg(domain ORDER BY domain) FROM linked_domains GROUP BY organisation ORDER BY 1"
@@ -136,6 +142,10 @@ class PostgresDomainLinks(SqlStore):
     @returns_deferred
     async def is_in_use(self, domain: str) -> bool:
         return bool((await self._database.fetch(_IS_IN_USE, {"domain": domain}))[0][0])
+
+    @returns_deferred
+    async def is_administered(self, domain: str) -> bool:
+        return bool(await self._database.fetch(_IS_ADMINISTERED, {"domain": domain}))
 
     @returns_deferred
     async def delete_domain(self, domain: str) -> None:
