@@ -68,7 +68,7 @@ SystemCallFilter=@system-service
 SystemCallFilter=~@privileged
 # Sockets get the group that may connect.
 SystemCallFilter=@chown
-{clock}SystemCallErrorNumber=EPERM
+{clock}{netlink}SystemCallErrorNumber=EPERM
 # The TLS client needs it: for Web Push, one-click unsubscribing, object stores, identity providers and relays.
 MemoryDenyWriteExecute=no
 
@@ -85,6 +85,10 @@ ReadWritePaths=-/var/backups
 _CLOCK_SETTING: Final = """\
 # It asks whether a time server corrects the clock, which ProtectClock= forbids. It lacks the capability to set it.
 SystemCallFilter=adjtimex clock_adjtime clock_adjtime64
+"""
+_NETLINK_SETTING: Final = """\
+# In a cluster, ZeroMQ lists the network interfaces, and aborts if it may not.
+RestrictAddressFamilies=AF_NETLINK
 """
 _MOUNTS_COMMENT: Final = "# It starts after the disk of the backups, and also without it.\n"
 _CHECK_TEMPLATE: Final = """\
@@ -284,6 +288,7 @@ def make_unit(
         backups=_BACKUPS_SETTING,
         mounts=_make_mount_settings(state),
         clock=_CLOCK_SETTING,
+        netlink=_NETLINK_SETTING,
     )
 
 
@@ -323,7 +328,7 @@ def is_own_unit(text: str, key_group: str) -> bool:
         own_texts += [one.replace(lines, "") for one in (server, former) for lines in ("", _BACKUPS_SETTING)]
         for group in (key_group, None):
             own_texts += make_backup_units(programs=programs, config=config, has_place=choice, key_group=group).values()
-    return text in own_texts
+    return any(text in (own, own.replace(_NETLINK_SETTING, "")) for own in own_texts)
 
 
 def _unquote_path(text: str) -> Path:
