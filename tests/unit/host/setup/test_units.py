@@ -96,6 +96,11 @@ class BackupUnitTests(CliTestCase):
         later = ("# It starts after", "After=var", "# It asks whether", "SystemCallFilter=adjtimex")
         self.assertTrue(unit.is_own_unit("".join(line for line in lines if not line.startswith(later)), "_rspamd"))
 
+    def test_unit_allows_netlink_for_a_cluster_and_the_former_one_is_still_recognised(self) -> None:
+        lines = unit.make_unit().splitlines(keepends=True)
+        at = lines.index("RestrictAddressFamilies=AF_NETLINK\n")
+        self.assertTrue(unit.is_own_unit("".join(lines[: at - 1] + lines[at + 1 :]), "_rspamd"))
+
     def test_quickstart_generates_a_valid_backup_encryption_key(self) -> None:
         written: dict[Path, Any] = {}
         self.patch(host, "has_account", lambda: True)
