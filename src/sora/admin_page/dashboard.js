@@ -158,8 +158,8 @@ async function enter() {
     return false;
   }
   markInside();
-  const { domains } = state.rights;
-  if (domains) chooseDomain(domains[0]);
+  const { name, domains } = state.rights;
+  if (domains) chooseDomain(domains.find((one) => name.endsWith(`@${one}`)) ?? domains[0]);
   addEventListener("hashchange", (event) => holdsBack(event) || showSection());
   const shown = showSection();
   focusSoon("#wanted");

@@ -29,6 +29,8 @@ async function loadTerms(domain) {
     if (error instanceof Refusal && error.status === 404) return { domains: [domain], contact: "", strangers: false };
     throw error;
   });
+  // A further domain is activated by itself.
+  if (saved.state === "active" && saved.prepared_domains?.includes(domain)) saved.state = "prepared";
   const limits = { max_accounts: saved.max_accounts ?? "", max_recipients: saved.max_recipients ?? "" };
   return { saved, draft: { state: "prepared", ...saved, ...limits } };
 }
@@ -65,17 +67,18 @@ function termsCard(shown) {
 async function loadPlan(domain) {
   const ids = [domain];
   const organisation = getDomain() && (await call("organisation", {}, { ids }).catch(ignoreMissing));
-  return organisation && { ...organisation, quota: await call("domainQuota", {}, { ids }) };
+  return organisation && { ...organisation, domain, quota: await call("domainQuota", {}, { ids }) };
 }
 
-function planCard({ domains, state, accounts, max_accounts, max_recipients, quota }) {
+function planCard({ domain, domains, state, accounts, max_accounts, max_recipients, quota }) {
   const formatLimit = (limit) => limit?.toLocaleString(locale) ?? t("limit.none");
+  const storage = quota.limits.storage === null ? t("limit.none") : formatSize(quota.limits.storage);
   const facts = [
     ["status", t(`terms.${state}`)],
     ["section.accounts", Object.values(accounts).reduce((sum, count) => sum + count).toLocaleString(locale)],
     ["terms.accounts", formatLimit(max_accounts)],
     ["terms.recipients", formatLimit(max_recipients)],
-    ["limit", quota.limits.storage === null ? t("limit.none") : formatSize(quota.limits.storage)],
+    ["limit", domains.length > 1 ? `${storage} (${domain})` : storage],
   ];
   const content = html`<dl class="plan">${facts.map(([key, value]) => html`<div><dt>${t(key)}</dt><dd>${value}</dd></div>`)}</dl>
     ${when(state !== "active", () => html`<p class="about">${t(`terms.${state}-about`)}</p>`)}`;

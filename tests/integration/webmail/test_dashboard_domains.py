@@ -45,3 +45,32 @@ class DomainPageTests(AdminPageTests):
             self.assertNotIn("New domain", user.read("body"))
 
         await self.visit(visit)
+
+    async def test_provider_activates_a_further_domain_whose_owner_begins_in_the_own_one(self) -> None:
+        def visit(user: AdminPageUser) -> None:
+            user.manage("PATCH", f"/organisations/{DOMAIN}", {"state": "active"})
+            user.manage("POST", "/accounts", {"email": OWNER, "password": PASSWORD})
+            user.manage("POST", "/organisations", {"domain": "brand.example"})
+            user.manage("PUT", f"/domains/{DOMAIN}/links/brand.example")
+            user.manage("PUT", f"/administrators/{OWNER}", {"domains": ["brand.example", DOMAIN]})
+            user.manage("PUT", f"/administrators/{ANNA}", {"everything": True})
+            user.sign_in(OWNER)
+            user.click("Domains")
+            user.see(f"No limit ({DOMAIN})", "#plan")
+            self.assertNotIn(WARNING, user.read("body"))
+            user.choose("#own-domain", "brand.example")
+            user.see(WARNING)
+            user.click("Sign out")
+            user.browser.wait("document.activeElement.id === 'address'")
+            user.sign_in(ANNA)
+            user.click("Domains")
+            user.see(DOMAIN, "#domains")
+            user.fill(wanted_domain="brand.example")
+            user.click("DNS and rules")
+            user.see(WARNING)
+            user.choose("#terms-state", "active")
+            user.click("Save")
+            user.see("Done")
+            self.assertEqual(user.manage("GET", f"/organisations/{DOMAIN}")["prepared_domains"], [])
+
+        await self.visit(visit)
