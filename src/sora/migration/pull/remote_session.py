@@ -39,6 +39,8 @@ _TOKEN_PAUSES: Final = (2.0,) * 15
 """Seconds between the looks for a new token, after the server has refused one that had worked."""
 _LONG_PAUSE: Final = 30.0
 """Seconds from which a pause is announced, and the connection is not kept."""
+_TLS_MISMATCH: Final = re.compile("wrong version number|record layer failure|unsupported protocol")
+"""What OpenSSL says of a port without TLS, or with an outdated one. Waiting does not help."""
 
 
 class RemoteAway(Temporary):
@@ -261,6 +263,8 @@ class RemoteSession:
         account, text = self._account, _describe_error(error)
         kind, is_lost = classify_refusal(text), _is_connection_lost(error)
         reason = f"{account.host} {'cannot be asked' if is_lost else f'does not let {account.user} in'}: {text}"
+        if isinstance(error, ssl.SSLError) and not self.capabilities and _TLS_MISMATCH.search(text):
+            raise RemoteAway(f"{reason}; check --tls and --port") from None
         if kind is RefusalKind.EXHAUSTED or isinstance(error, socket.gaierror):
             raise RemoteAway(reason) from None
         if is_lost or kind in (RefusalKind.THROTTLED, RefusalKind.BUSY):

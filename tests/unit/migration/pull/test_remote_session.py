@@ -2,6 +2,7 @@
 
 import base64
 import imaplib
+import ssl
 from typing import Any
 
 from sora.config.secret import Secret
@@ -103,6 +104,22 @@ class RefusalTests(ServiceCase):
 
         self.patch(imaplib.IMAP4, "_create_socket", refuse_connection)
         self.assertIn("old.example cannot be asked: refused", self.pull(self.service).problems[0])
+        self.assertEqual(self.waits, list(RECONNECT_PAUSES))
+
+    def test_port_without_tls_stops_at_once_but_an_interrupted_handshake_is_tried_again(self) -> None:
+        def shake_hands(*_: object) -> None:
+            incoming = ssl.MemoryBIO()
+            incoming.write(greeting)
+            incoming.write_eof()
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            context.wrap_bio(incoming, ssl.MemoryBIO(), server_hostname="old.example").do_handshake()
+
+        self.patch(imaplib.IMAP4, "_create_socket", shake_hands)
+        greeting = b"* OK ready\r\n"
+        self.assertIn("check --tls and --port", self.pull(self.service).problems[0])
+        self.assertEqual(self.waits, [])
+        greeting = b""
+        self.pull(self.service)
         self.assertEqual(self.waits, list(RECONNECT_PAUSES))
 
     def test_session_sends_nothing_after_it_was_ended_in_a_pause(self) -> None:
