@@ -1,6 +1,7 @@
 """Parses the parameters of commands, such as addresses, domains and networks."""
 
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from functools import wraps
 from ipaddress import IPv4Network, IPv6Network, ip_network
@@ -13,7 +14,8 @@ from sora.admin.client.operation_caller import NULL
 from sora.admin.terminal import print_note
 from sora.core import account_name
 from sora.core.address import find_released_address
-from sora.core.errors import AddressInvalid
+from sora.core.errors import AddressInvalid, NoSuchAccount
+from sora.core.organisation_states import OrganisationState
 from sora.core.units import parse_duration, parse_size
 
 if TYPE_CHECKING:
@@ -163,12 +165,19 @@ def print_released(released: Iterable[str]) -> None:
 
 
 async def check_domain_known(api: "OperationCaller", domain: str) -> None:
-    """Warn if a domain has no accounts, because its name may be mistyped."""
-    # This import is slow, and most commands that parse addresses do not need it.
+    """Warn if a domain has no accounts and is neither prepared nor linked, because its name may be mistyped."""
+    # These imports are slow, and most commands that parse addresses do not need them.
     from sora.administration.operations.accounts import list_accounts
+    from sora.administration.operations.organisations import get_organisation
 
-    if not (await api(list_accounts, domain=domain, limit=1)).accounts:
-        print_note(f"warning: {domain} has no accounts; check its spelling")
+    if (await api(list_accounts, domain=domain, limit=1)).accounts:
+        return
+    with suppress(NoSuchAccount):
+        organisation = await api(get_organisation, domain=domain)
+        is_intended = organisation.state is OrganisationState.PREPARED or len(organisation.domains) > 1
+        if is_intended and domain in organisation.domains:
+            return
+    print_note(f"warning: {domain} has no accounts; check its spelling")
 
 
 def _parse_dns_server(text: str) -> tuple[str, int]:

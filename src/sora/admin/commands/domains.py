@@ -60,10 +60,9 @@ def link(invocation: Invocation, *, domain: str, other_domain: str, widen_anyone
     confirm(question, yes=yes)
 
     async def work(api: OperationCaller) -> Organisation:
-        organisation = await api(link_domains, domain=domain, other_domain=other_domain, widen_anyone=widen_anyone)
         for name in (domain, other_domain):
             await check_domain_known(api, name)
-        return organisation
+        return await api(link_domains, domain=domain, other_domain=other_domain, widen_anyone=widen_anyone)
 
     print_text(f"linked: {', '.join(invocation.run_with_api(work).domains)}")
 

@@ -25,6 +25,10 @@ def organisations() -> None:
     """Prepare, lock and limit the customers of a provider."""
 
 
+def _format_state(one: CountedOrganisation) -> str:
+    return "; ".join([one.state.value, *(f"{name} is still prepared" for name in one.prepared_domains)])
+
+
 def _print_organisation(one: CountedOrganisation, *, as_json: bool) -> None:
     if as_json:
         print_json(one)
@@ -33,7 +37,7 @@ def _print_organisation(one: CountedOrganisation, *, as_json: bool) -> None:
         "domains": ", ".join([*one.domains, *(f"{alias} (alias)" for alias in one.alias_domains)]),
         "id": one.permanent_id,
         "owner": "a customer" if one.is_customer else "the operator",
-        "state": "; ".join([one.state.value, *(f"{name} is still prepared" for name in one.prepared_domains)]),
+        "state": _format_state(one),
         "accounts": ", ".join(f"{count} {kind}" for kind, count in attrs.asdict(one.accounts).items()),
         "max accounts": "no limit" if one.max_accounts is None else one.max_accounts,
         "max recipients": "no limit" if one.max_recipients is None else f"{one.max_recipients} an hour",
@@ -65,7 +69,7 @@ def list_all(invocation: Invocation, *, as_json: bool) -> None:
         print_json(found)
         return
     for one in found:
-        print_text(f"{', '.join(one.domains)}: {one.state.value}, accounts: {sum(attrs.astuple(one.accounts))}")
+        print_text(f"{', '.join(one.domains)}: {_format_state(one)}, accounts: {sum(attrs.astuple(one.accounts))}")
 
 
 @reads_only()

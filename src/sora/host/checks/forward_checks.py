@@ -68,7 +68,7 @@ def _describe_unbound_members(service: ExaminedService, address: str, members: l
         f"gets its mail: {', '.join(members)}"
     )
     command = service.format_command(shlex.join(["forwards", "add", address, *members]))
-    return make_warning(text, f"remove those that are other people by now, and run {command}")
+    return make_warning(text, f"remove those that are other people by now, and without them run {command}")
 
 
 async def _check_targets(service: ExaminedService) -> list[DoctorFinding]:

@@ -198,6 +198,20 @@ class DomainResourceTests(CliTestCase):
                 self.assertEqual(result.exit_code, 0, result.output)
                 self.assertEqual("has no accounts" in result.stderr, is_unknown)
 
+    def test_further_domain_is_listed_as_prepared_and_only_a_mistyped_one_gets_a_warning(self) -> None:
+        self.create()
+        for command in (
+            "organisations set example.com --max-accounts 5",
+            "organisations create brand.example",
+            "domains link example.com brand.example --yes",
+            f"administrators set --email {USER} --domain example.com --domain brand.example",
+        ):
+            result = self.admin(*command.split())
+            self.assertEqual((result.exit_code, result.stderr), (0, ""))
+        self.assertIn("active; brand.example is still prepared", self.admin("organisations", "list").stdout)
+        result = self.admin("domains", "link", "example.com", "barnd.example", "--yes")
+        self.assertIn("barnd.example has no accounts", result.stderr)
+
     def test_cli_names_the_list_that_loses_its_last_member_with_a_group(self) -> None:
         self.create()
         group = ("--group", "$sales@example.com")
