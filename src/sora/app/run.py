@@ -2,6 +2,7 @@
 
 import atexit
 import os
+import resource
 import socket
 import sys
 from collections.abc import Mapping
@@ -29,7 +30,16 @@ from sora.observe.watchdog import ReactorWatchdog
 
 SOCKET_VARIABLE: Final = "NOTIFY_SOCKET"
 """The variable in which systemd names its socket for `Type=notify`."""
+OPEN_FILES: Final = 65_536
+"""The number of files and connections that a process may have open, as in the systemd unit."""
 _log = Logger()
+
+
+def raise_open_files_limit() -> None:
+    """Raise the soft limit to `OPEN_FILES`, as far as the hard one allows. Docker 29 sets it to 1,024."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if soft < (wanted := min(OPEN_FILES, hard)):
+        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
 
 
 def _exit_after_failed_start(reactor: Reactor) -> None:
@@ -85,6 +95,7 @@ def make_service(
         complaints.append(f"there is no server{f' of type {only}' if only else ''} to start")
     if complaints:
         raise ConfigurationInvalid(complaints)
+    raise_open_files_limit()
     logging, workers = configuration.logging, configuration.process.worker_count
     uses_own_log = is_attached or logging.output != "stderr"
     forward_output = forward_output and not uses_own_log

@@ -1,6 +1,7 @@
 """The service that is built of a configuration file, and its notification of systemd."""
 
 import os
+import resource
 import socket
 import tempfile
 from pathlib import Path
@@ -8,7 +9,7 @@ from pathlib import Path
 from twisted.logger import capturedLogs
 from twisted.trial import unittest
 
-from sora.app.run import SOCKET_VARIABLE, make_service, notify_ready
+from sora.app.run import OPEN_FILES, SOCKET_VARIABLE, make_service, notify_ready, raise_open_files_limit
 from sora.core.errors import ConfigurationInvalid
 
 
@@ -51,3 +52,13 @@ class NoticeTests(unittest.SynchronousTestCase):
             with capturedLogs() as events:
                 notify_ready(environment)
             self.assertEqual([event.get("event") for event in events], expected)
+
+
+class OpenFilesLimitTests(unittest.SynchronousTestCase):
+    def test_low_limit_is_raised_and_a_high_one_stays(self) -> None:
+        soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+        self.addCleanup(resource.setrlimit, resource.RLIMIT_NOFILE, (soft, hard))
+        for before, after in ((min(1_024, hard), min(OPEN_FILES, hard)), (hard, hard)):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (before, hard))
+            raise_open_files_limit()
+            self.assertEqual(resource.getrlimit(resource.RLIMIT_NOFILE), (after, hard))
