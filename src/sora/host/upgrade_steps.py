@@ -75,12 +75,18 @@ def _check_introspection(configuration: Configuration, schema: int) -> Iterator[
     # Authentik describes only the tokens of the client that asks, and Keycloak's tokens have an `aud`.
     if oauth.issuer is None or url is None or oauth.audience or "/application/o/introspect" in url:
         return
-    is_stricter = schema < (SCHEMA_OF_1_1 if "/protocol/openid-connect/" in url else SCHEMA_OF_1_2)
+    is_keycloak = "/protocol/openid-connect/" in url
+    is_stricter = schema < (SCHEMA_OF_1_1 if is_keycloak else SCHEMA_OF_1_2)
+    advice = (
+        "add that to their aud with a mapper, and list it; never list 'account', which all applications' tokens have"
+        if is_keycloak
+        else "list their aud, or their client IDs if they have no aud"
+    )
     yield ConfigurationRemark(
         RemarkSeverity.ERROR if is_stricter else RemarkSeverity.WARNING,
         "oauth.audience",
         f"is missing, so tokens of mail clients are refused unless they are issued to or for {oauth.client_id!r}: "
-        "list their aud, or their client IDs if they have no aud",
+        f"{advice}",
     )
 
 

@@ -40,6 +40,10 @@ class UpgradeStepTests(unittest.SynchronousTestCase):
             schemas = (SCHEMA_OF_1_0, SCHEMA_OF_1_1, SCHEMA_OF_1_2)
             self.assertEqual([one for one in schemas if "error:" in self.list_steps(text, one)], failing, text)
 
+    def test_advice_for_keycloak_warns_of_the_audience_that_all_applications_share(self) -> None:
+        self.assertIn("never list 'account'", self.list_steps(KEYCLOAK, SCHEMA_OF_1_0))
+        self.assertIn("client IDs", self.list_steps(OAUTH.format("api/oidc/introspection"), SCHEMA_OF_1_0))
+
     def test_step_is_named_only_where_it_applies(self) -> None:
         for facts, words in (
             ({"crossing_lists": ["all@example.org"]}, "all@example.org"),
