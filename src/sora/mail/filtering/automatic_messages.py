@@ -370,7 +370,7 @@ def write_report(
     # The reader of a report about a forward need not be the author.
     language = find_author_language(message) if mail.reason is OutgoingReason.SUBMISSION else "en"
     words = REPORT_TEXTS[language]
-    subject = " ".join(_get_first_value(message, "subject")[:_SUBJECT_MAX].split())
+    subject = " ".join(_get_first_value(message, "subject")[:_SUBJECT_MAX].replace("\0", " ").split())
     title = words.failed_subject if is_final else words.delayed_subject
     about = (
         compose.write_text_field("Subject", f"{title}: {subject}" if subject else title),

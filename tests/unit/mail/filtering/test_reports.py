@@ -49,6 +49,12 @@ class ReportTests(SynchronousTestCase):
         self.assertEqual((report["in-reply-to"], report["references"]), ("<2@x>", "<1@x> <2@x>"))
         self.assertTrue(self.raw.isascii())
 
+    def test_report_about_an_unusual_subject_is_valid_7bit_mail(self) -> None:
+        for subject in (b"=?utf-8?q?a=00b?=", b"=?utf-8?q?a=0Db?=", "語".encode() * 600, b"x" * 900):
+            self.parts(b"Subject: " + subject + b"\r\n\r\n")
+            for line in self.raw.split(b"\r\n"):
+                self.assertRegex(line, rb"\A[\t -~]{0,998}\Z")
+
     def test_report_has_the_first_known_language_that_the_message_names(self) -> None:
         for fields, words in (
             (b"Accept-Language: ja, DE-ch;q=0.8\r\nContent-Language: fr", "nicht zugestellt"),
