@@ -21,7 +21,7 @@ echo 'reject = 100;' > /etc/rspamd/override.d/actions.conf
 admin() { "$BIN/sora-admin" "$@"; }
 quickstart() { admin quickstart "$@" --hostname mail.example.org --acme-directory-url https://127.0.0.1:9/ --yes; }
 quickstart example.org --email ann >&2 && exit 9 || [ $? = 75 ]
-printf '[submission]\nrate_limit = 7\n' >> /etc/sora.toml
+printf '[submission]\nrate_limit = 6\n' >> /etc/sora.toml
 "$BIN/twistd" -n --pidfile= sora --config /etc/sora.toml > /var/log/sora.log 2>&1 &
 trap 'tail -n 30 /var/log/sora.log /var/log/mail.log >&2' EXIT
 for _ in $(seq 240); do admin health 2> /dev/null && break; sleep 0.5; done
@@ -51,6 +51,7 @@ vacation: signed by example.org
 cron: signed by nobody X-Sora-Sign-For
 system account: 550 postmaster: 250
 smuggled: absent
+after automatic mail: signed by example.org
 within the limit: signed by example.org
 beyond the limit: 451
 """

@@ -111,7 +111,8 @@ def main() -> None:
     find_header("carrier 2")
     report("smuggled", seconds=1.0)
 
-    # Ann has sent six messages so far, and her limit is seven.
+    # Ann's limit is six, and she has sent four messages. Her redirect and her vacation reply do not stop her.
+    send(connect_user(465), ANN, "after automatic mail", ANN)
     send(connect_user(465), ANN, "within the limit", ANN)
     send(connect_user(587), ANN, "beyond the limit", ANN)
 
