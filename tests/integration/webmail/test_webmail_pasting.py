@@ -6,7 +6,7 @@ from typing import Any
 
 from tests.integration.webmail.page_actions import PASTE, SAVE, begin_message
 from tests.integration.webmail.sample_mail import make_message
-from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser
+from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser, write_import
 from tests.support.long import long_test
 
 FIELD = "document.querySelector('.composer .text')"
@@ -99,6 +99,12 @@ class PastingTests(WebmailTests):
             self.assertEqual(
                 user.browser.run(f"[...{frame}.contentDocument.links].map((one) => one.href.replace('https://', ''))"),
                 ["www.example.net/a", "example.net/b", "example.net/b", "mailto:cy@example.net", "example.net/c"],
+            )
+            text = "'a@b.example' r&d@shop.grün.example a@b.xn--p1ai [www.a.example](www.b.example) `www.c.example`"
+            found = user.browser.run(f'{write_import("content/links.js")}.then((it) => it.findAddresses("{text}"))')
+            self.assertEqual(
+                " ".join(text[one["start"] : one["end"]] for one in found),
+                "a@b.example r&d@shop.grün.example a@b.xn--p1ai www.a.example www.b.example www.c.example",
             )
             user.click("Reply")
             user.wait("document.activeElement.matches('.text')")

@@ -3,9 +3,11 @@
 import { BLOCKS } from "./allowed-html.js";
 
 // Chinese and Japanese put no space behind a link, so their punctuation ends it.
-const WEB_ADDRESS = /\b(?:https?:\/\/|www\.|mailto:)[^\s<>"“”«»、。〈-】〔-〛！（），．：；？［］｛｝｡-､]+/;
-const MAIL_ADDRESS = /(?<![\wÀ-ž.+'-])\w[\w.+'-]{0,63}@(?:[\w-]{1,63}\.){1,10}[a-z]{2,63}\b/;
-const LINK = new RegExp(`${WEB_ADDRESS.source}|${MAIL_ADDRESS.source}`, "gi");
+const WEB_ADDRESS = /\b(?:https?:\/\/|www\.|mailto:)[^\s<>"`“”«»、。〈-】〔-〛！（），．：；？［］｛｝｡-､]+/;
+// A piece of an address is somebody else's address, so it is all or nothing.
+const LOCAL_PART = /(?<![\wÀ-ž.+-]|[\wÀ-ž]['’&])\w[\w.+'&-]{0,63}/;
+const DOMAIN = /(?:[\wÀ-ž-]{1,63}\.){1,10}(?:xn--[\w-]{1,59}|[a-z]{2,63})(?![\wÀ-ž])/;
+const LINK = new RegExp(`${WEB_ADDRESS.source}|${LOCAL_PART.source}@${DOMAIN.source}`, "gi");
 /** @type {Record<string, string>} */
 const OPENING = { ")": "(", "]": "[", "}": "{" };
 /** Elements at whose borders an address ends. */
@@ -28,7 +30,8 @@ function trimLink(text) {
 
 /** Return where the addresses of a text stand, and where they lead. @param {string} text */
 export function findAddresses(text) {
-  return [...text.matchAll(LINK)].flatMap(({ 0: written, index: start }) => {
+  // In Markdown, these brackets stand between two addresses.
+  return [...text.replaceAll("](", "] ").matchAll(LINK)].flatMap(({ 0: written, index: start }) => {
     const link = trimLink(written);
     const scheme = /^(https?:\/\/|mailto:)/i.test(link) ? "" : /^www\./i.test(link) ? "https://" : "mailto:";
     return /[.:]/.test(link) && URL.canParse(scheme + link) ? [{ start, end: start + link.length, href: scheme + link }] : [];
