@@ -322,6 +322,31 @@ class WritingTests(WebmailTests):
         await self.visit(visit)
 
     @long_test
+    async def test_outdated_version_of_a_draft_is_sent_only_after_a_question(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            user.sign_in()
+            begin_message(user, "zoe@example.net")
+            user.browser.write("Friday")
+            user.browser.run(SAVE)
+            newer = self.read_all("Drafts")[0].replace(b"Friday", b"Monday")
+            with self.answers.connect() as client:
+                client.select("Drafts")
+                client.store("1:*", "+FLAGS", r"\Deleted")
+                client.expunge()
+                client.append("Drafts", r"(\Draft \Seen)", None, newer)
+            user.click("Send")
+            user.wait_for_text("has saved a different version in Drafts.")
+            user.click("Cancel")
+            user.wait("document.querySelector('.composer footer .primary:enabled')")
+            user.click("Send")
+            user.click("Send anyway")
+            user.wait_for_text("Message sent.")
+            self.assertEqual([b"Friday" in one for one in self.read_all("Sent")], [True])
+            self.assertEqual(self.read_all("Drafts"), [newer])
+
+        await self.visit(visit)
+
+    @long_test
     async def test_webmail_saves_the_open_draft_before_it_reopens_a_deleted_draft(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()

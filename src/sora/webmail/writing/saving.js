@@ -124,6 +124,14 @@ async function separateVersions(draft, mailboxId, sums) {
   return list.filter(isOwn).map(({ id }) => id);
 }
 
+/** Whether another tab or program has saved a version of a draft that its editor does not mention yet. */
+export async function hasUnknownRival(draft) {
+  const drafts = findRole("drafts");
+  if (!draft.emailId || !drafts) return false;
+  const own = draft.isUncertain ? await separateVersions({ ...draft }, drafts.id, draft.unconfirmedSums) : [draft.emailId];
+  return (await findVersions(draft, drafts.id)).some((id) => !own.includes(id) && !draft.rivalIds.includes(id));
+}
+
 /** Return the Emails that have the Message-ID of a draft and are no drafts. */
 async function findSentVersions({ messageId }) {
   const filter = { header: ["Message-ID", `<${messageId}>`], notKeyword: "$draft" };

@@ -16,7 +16,7 @@ import { openSavedDraft } from "./answering.js";
 import { describeLanguage, describeMissingUpload, forgetCopy, listRecipients } from "./draft.js";
 import { rememberRecipients } from "./people.js";
 import { findReminder } from "./reminders.js";
-import { beginAnew, finishUploads, provideRole, queueWork, readFate, saveDraft } from "./saving.js";
+import { beginAnew, finishUploads, hasUnknownRival, provideRole, queueWork, readFate, saveDraft } from "./saving.js";
 import { copyToTeam, removeTeamCopies } from "./team-copies.js";
 
 const ADDRESS = /^("[^"]+"|[^\s@"<>,;]+)@[^\s@"<>,;()]+$/;
@@ -67,7 +67,7 @@ export async function sendDraft(sendAt = null) {
   changed();
   try {
     if (!(await finishUploads(draft))) draft.failure = describeMissingUpload(draft);
-    else {
+    else if (await confirmVersion(draft)) {
       await sendOnce(draft, sendAt);
       if (state.draft === draft && draft.isRepetition && (await askToConfirm(t("write.send-again"), t("write.send-anyway")))) {
         draft.isRepetition = false;
@@ -83,6 +83,11 @@ export async function sendDraft(sendAt = null) {
     draft.activity = "";
     changed();
   }
+}
+
+/** Return whether this version is to leave. The user decides if there is another one, which may be newer. */
+async function confirmVersion(draft) {
+  return !(await queueWork(() => hasUnknownRival(draft))) || askToConfirm(t("write.send-rival"), t("write.send-anyway"));
 }
 
 /** Send a draft unless one of its versions was sent. Then it is closed if it has nothing new, else it is a repetition. */

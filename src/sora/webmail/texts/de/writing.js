@@ -60,6 +60,7 @@ export default {
   "write.name-example": "Vor- und Nachname",
   "write.name-later": "Nicht jetzt",
   "write.send-again": "Eine andere Fassung dieser Nachricht wurde schon gesendet. Auch diese senden?",
+  "write.send-rival": "Ein anderer Tab oder ein Programm hat eine andere Fassung in den Entwürfen gespeichert. Diese hier senden?",
   "write.rival": "Dieser Entwurf wurde auch in einem anderen Tab oder Programm geändert. Beide Fassungen bleiben in den Entwürfen.",
   "write.team-copy": "Das Team hat eine Kopie in {mailbox}.",
   "write.no-team-copy": "Das Team sieht sie nicht: In seinen Ordnern ließ sich keine Kopie ablegen.",

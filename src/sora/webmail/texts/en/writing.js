@@ -60,6 +60,7 @@ export default {
   "write.name-example": "First and last name",
   "write.name-later": "Not now",
   "write.send-again": "Another version of this message was sent already. Send this one, too?",
+  "write.send-rival": "Another tab or program has saved a different version in Drafts. Send this one?",
   "write.rival": "This draft was also changed in another tab or program. Both versions are kept in Drafts.",
   "write.team-copy": "The team has a copy in {mailbox}.",
   "write.no-team-copy": "The team cannot see it: no copy could be added to its folders.",

@@ -60,6 +60,7 @@ export default {
   "write.name-example": "Nombre y apellidos",
   "write.name-later": "Ahora no",
   "write.send-again": "Ya se envió otra versión de este mensaje. ¿Enviar también esta?",
+  "write.send-rival": "Otra pestaña o programa guardó una versión distinta en Borradores. ¿Enviar esta?",
   "write.rival": "Este borrador también se modificó en otra pestaña o programa. Ambas versiones quedan en Borradores.",
   "write.team-copy": "El equipo tiene una copia en {mailbox}.",
   "write.no-team-copy": "El equipo no puede verlo: no se pudo guardar una copia en sus carpetas.",

@@ -61,6 +61,7 @@ export default {
   "write.name-example": "Prénom et nom",
   "write.name-later": "Plus tard",
   "write.send-again": "Une autre version de ce message a déjà été envoyée. Envoyer aussi celle-ci ?",
+  "write.send-rival": "Un autre onglet ou logiciel a enregistré une autre version dans les brouillons. Envoyer celle-ci ?",
   "write.rival": "Ce brouillon a aussi été modifié dans un autre onglet ou logiciel. Les deux versions restent dans les brouillons.",
   "write.team-copy": "L’équipe a une copie dans {mailbox}.",
   "write.no-team-copy": "L’équipe ne le voit pas : aucune copie n’a pu être ajoutée à ses dossiers.",

@@ -60,6 +60,7 @@ export default {
   "write.name-example": "Nome e cognome",
   "write.name-later": "Non ora",
   "write.send-again": "Un’altra versione di questo messaggio è già stata inviata. Inviare anche questa?",
+  "write.send-rival": "Un’altra scheda o programma ha salvato una versione diversa nelle bozze. Inviare questa?",
   "write.rival": "Questa bozza è stata modificata anche in un’altra scheda o programma. Entrambe le versioni restano nelle bozze.",
   "write.team-copy": "Il team ha una copia in {mailbox}.",
   "write.no-team-copy": "Il team non può vederlo: non è stato possibile aggiungere una copia alle sue cartelle.",

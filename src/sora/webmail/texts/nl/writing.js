@@ -60,6 +60,7 @@ export default {
   "write.name-example": "Voor- en achternaam",
   "write.name-later": "Niet nu",
   "write.send-again": "Een andere versie van dit bericht is al verzonden. Deze ook verzenden?",
+  "write.send-rival": "Een ander tabblad of programma heeft een andere versie in Concepten opgeslagen. Deze hier verzenden?",
   "write.rival": "Dit concept is ook in een ander tabblad of programma gewijzigd. Beide versies blijven in Concepten.",
   "write.team-copy": "Het team heeft een kopie in {mailbox}.",
   "write.no-team-copy": "Het team ziet het niet: er kon geen kopie in zijn mappen worden gezet.",

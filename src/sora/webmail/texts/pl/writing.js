@@ -60,6 +60,7 @@ export default {
   "write.name-example": "Imię i nazwisko",
   "write.name-later": "Nie teraz",
   "write.send-again": "Inna wersja tej wiadomości została już wysłana. Wysłać także tę?",
+  "write.send-rival": "W innej karcie lub programie zapisano inną wersję roboczą. Wysłać tę?",
   "write.rival": "Tę wersję roboczą zmieniono także w innej karcie lub programie. Obie wersje zostają zachowane.",
   "write.team-copy": "Zespół ma kopię w folderze {mailbox}.",
   "write.no-team-copy": "Zespół jej nie zobaczy: nie udało się dodać kopii do jego folderów.",

@@ -60,6 +60,7 @@ export default {
   "write.name-example": "Nome completo",
   "write.name-later": "Agora não",
   "write.send-again": "Outra versão desta mensagem já foi enviada. Enviar também esta?",
+  "write.send-rival": "Outra aba ou programa salvou uma versão diferente nos rascunhos. Enviar esta?",
   "write.rival": "Este rascunho também foi alterado em outra aba ou programa. As duas versões ficam nos rascunhos.",
   "write.team-copy": "A equipe tem uma cópia em {mailbox}.",
   "write.no-team-copy": "A equipe não a vê: não foi possível guardar uma cópia nas suas pastas.",
