@@ -39,6 +39,11 @@ class AnswerTests(SynchronousTestCase):
         self.assertEqual((second.uid, second.flags), (7, ("\\Seen", "$X")))
         self.assertEqual(second.internal_date.isoformat(), "2024-01-01T09:00:00+00:00")
 
+    def test_date_beyond_the_calendar_is_replaced(self) -> None:
+        for date in (b"01-Jan-0001 00:00:00 +0100", b"31-Dec-9999 23:59:59 -0100"):
+            summary = remote_answers.parse_summary(1, b'INTERNALDATE "%b"' % date)
+            self.assertNotIn(summary.internal_date.year, (1, 9999))
+
     def test_namespaces_are_parsed_with_literals_and_extensions(self) -> None:
         lines = [(b'(("" "/")("#mh/" NIL "X" ("a"))) NIL (({3}', b"a(/"), b' "/"))']
         found = [(one.prefix, one.is_personal) for one in remote_answers.parse_namespaces(lines)]
