@@ -74,6 +74,15 @@ class ProgressTests(ServiceCase):
         self.pull(self.service, renamed={"Work": "INBOX"}, delete=True)
         self.assertEqual(self.count_mail(), {"INBOX": 4})
 
+    def test_mail_that_moves_there_keeps_its_old_copy_until_a_pull_deletes(self) -> None:
+        self.pull(self.service)
+        self.service.mail["Job"] = self.service.mail.pop("Work") | {3: self.service.mail["INBOX"].pop(1)}
+        self.pull(self.service)
+        self.assertEqual(self.count_mail(), {"INBOX": 2, "Work": 2, "Job": 3})
+        self.service.mail["Job"][4] = self.service.mail["INBOX"].pop(2)
+        self.assert_balance(self.pull(self.service, delete=True), source=4, here=4)
+        self.assertEqual(self.count_mail(), {"Job": 4})
+
     def test_new_uidvalidity_there_copies_nothing_twice(self) -> None:
         self.pull(self.service)
         self.service.uid_validity += 1
