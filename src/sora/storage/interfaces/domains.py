@@ -32,7 +32,7 @@ class OrganisationRow:
     is_customer: bool = attrs.field(default=False, kw_only=True)
     """Whether the provider has given it terms, or a key or an administrator. Otherwise it is the operator's own."""
     prepared_domains: tuple[str, ...] = attrs.field(default=(), kw_only=True)
-    """Further domains that were prepared when they joined, and are not served yet."""
+    """Further domains that were prepared when they joined, and are not served yet. A server of 1.1 answers None."""
 
     @property
     def all_domains(self) -> tuple[str, ...]:
