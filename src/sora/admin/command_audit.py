@@ -42,7 +42,7 @@ _FALSE_PARAMETER: Final = re.compile(r"( \w+)=")
 
 @attrs.define
 class CommandRecord:
-    """What is known of the current command besides its parameters."""
+    """The facts about the current command besides its parameters."""
 
     write_outcome: Callable[[int], Awaitable[None]] | None = None
     """Completes the record; None unless one waits for its outcome."""

@@ -42,7 +42,7 @@ class PreparedCall:
 
 @attrs.frozen
 class CallResult:
-    """What an operation has returned, and the sentences that the caller must see beside it."""
+    """The result of an operation, and the sentences that the caller must see beside it."""
 
     value: Any
     notices: list[str]

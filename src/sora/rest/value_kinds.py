@@ -19,7 +19,7 @@ _INTEGER_TEXT: Final = re.compile(r"-?[0-9]{1,20}\Z", re.ASCII)
 
 
 class ValueRole(Flag):
-    """What a parameter means for the access to an operation, and for the cell in which it runs."""
+    """The meaning of a parameter for the access to an operation, and for the cell in which it runs."""
 
     NONE = 0
     ACCOUNT = auto()
@@ -51,7 +51,7 @@ class ValueRole(Flag):
 
 
 class AuditRule(Enum):
-    """What the audit log has of a parameter."""
+    """The form in which the audit log records a parameter."""
 
     VALUE = auto()
     """`name=value`"""

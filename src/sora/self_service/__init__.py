@@ -1,1 +1,1 @@
-"""What users do with their own accounts over HTTP. Administrators use the same functions for any account."""
+"""Lets users manage their own accounts over HTTP. Administrators use the same functions for any account."""

@@ -27,7 +27,7 @@ _SERVER_SCRIPT_KEY: Final = re.compile(r"sieve_(?:before\d*|after\d*|default|glo
 
 @attrs.frozen
 class DovecotSurvey:
-    """What Dovecot says of one user."""
+    """Dovecot's answers about one user."""
 
     dovecot: Dovecot
     user: str

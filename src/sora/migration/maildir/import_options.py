@@ -11,7 +11,7 @@ from sora.migration.maildir.scripts import FoundScript
 
 @attrs.frozen(kw_only=True)
 class ImportOptions:
-    """What to import, and how."""
+    """The options of an import."""
 
     size_max: int
     patterns: tuple[str, ...] = ()

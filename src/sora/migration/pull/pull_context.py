@@ -1,4 +1,4 @@
-"""What the mailboxes of one account share while it is pulled: the options, the connection and the copies so far."""
+"""The state that all mailboxes of a pulled account share: the options, the connection and the copies so far."""
 
 from collections.abc import Iterable, Mapping
 from contextlib import closing, suppress
@@ -19,7 +19,7 @@ from sora.storage.interfaces.model import MailboxRow
 
 @attrs.frozen(kw_only=True)
 class PullOptions:
-    """What to copy, and how."""
+    """The options of a pull."""
 
     preserve_uids: bool = False
     renamed: Mapping[str, str] = attrs.Factory(dict)

@@ -6,7 +6,7 @@ from typing import Final
 
 
 class RefusalKind(Enum):
-    """What a refusal means. The value matches response codes (RFC 5530), and texts of Google, Microsoft and Yahoo."""
+    """A refusal's cause. The value matches response codes (RFC 5530), and texts of Google, Microsoft and Yahoo."""
 
     EXHAUSTED = r"\[OVERQUOTA\]|bandwidth limit"
     """The day's allowance is used up. Further attempts can prolong the lock."""

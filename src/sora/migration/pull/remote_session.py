@@ -40,7 +40,7 @@ _TOKEN_PAUSES: Final = (2.0,) * 15
 _LONG_PAUSE: Final = 30.0
 """Seconds from which a pause is announced, and the connection is not kept."""
 _TLS_MISMATCH: Final = re.compile("wrong version number|record layer failure|unsupported protocol")
-"""What OpenSSL says of a port without TLS, or with an outdated one. Waiting does not help."""
+"""OpenSSL's errors for a port without TLS, or with an outdated one. Waiting does not help."""
 
 
 class RemoteAway(Temporary):

@@ -52,7 +52,7 @@ class CustomerTests(OrganisationCase):
         self.call_ok("PUT", f"/forwards/{LIST}", {"targets": [KIM, ANN]})
         self.assertEqual(self.list_unbound_members(), [])
 
-    def test_list_of_an_administrator_follows_nobody_outside_the_administered_domains(self) -> None:
+    def test_list_of_an_administrator_follows_no_account_outside_the_administered_domains(self) -> None:
         self.create(KIM)
         self.call_ok("PUT", f"/administrators/{ZOE}", {"domains": ["other.example", "fourth.example"]})
         self.call_ok("PUT", f"/forwards/{LIST}", {"targets": [KIM]}, **self.sign_as(ZOE, "other.example"))
@@ -82,7 +82,7 @@ class CustomerTests(OrganisationCase):
             self.refused(409, "POST", "/organisations", {"domain": f"{name}.example", "max_accounts": 1})
         self.assertEqual(self.call_ok("GET", "/organisations"), before)
 
-    def test_order_for_a_domain_that_somebody_administers_is_refused(self) -> None:
+    def test_order_for_a_domain_with_an_administrator_is_refused(self) -> None:
         self.call_ok("PUT", f"/administrators/{ZOE}", {"domains": ["other.example", "new.example"]})
         self.assertIn("has rights", self.refused(409, "POST", "/organisations", {"domain": "new.example"})["detail"])
 

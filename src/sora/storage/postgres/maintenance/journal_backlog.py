@@ -22,7 +22,7 @@ SELECT oldest IS NOT NULL, NOT coalesce(base_timeline = timeline, false),
 
 @attrs.frozen
 class JournalBacklog:
-    """What waits for the journal, and what other nodes have done. The fields are the columns of `READ_BACKLOG`."""
+    """The journal's pending work, and other nodes' progress. The fields are the columns of `READ_BACKLOG`."""
 
     has_notes: bool
     """Whether changes wait for their segment. Minor ones do not count."""
