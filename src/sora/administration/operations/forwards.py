@@ -32,6 +32,8 @@ if TYPE_CHECKING:
     from sora.storage.interfaces.accounts import AccountStore
 
 OPERATIONS = OperationList()
+_NAMED_MEMBERS_MAX = 20
+"""A notice is an HTTP header, so it must stay short."""
 
 
 @attrs.frozen
@@ -244,15 +246,24 @@ async def set_forward(caller: AdministrationCaller, command: SetForward) -> Chec
         is_list=before.is_list,
     )
     await accounts.set_forward(account.id, forward)
-    if forward.members_may_send and caller.is_provider:
-        await _warn_of_foreign_members(caller, account)
+    if (stored := await accounts.find_forward(account.id)) is not None:
+        _warn_of_bound_members(caller, email, before, stored)
+        if stored.members_may_send and caller.is_provider:
+            await _warn_of_foreign_members(caller, account, stored)
     return await get_forward(caller, OneAccount(email=email))
 
 
-async def _warn_of_foreign_members(caller: AdministrationCaller, account: AccountRow) -> None:
+def _warn_of_bound_members(caller: AdministrationCaller, address: str, before: ForwardRow, stored: ForwardRow) -> None:
+    """Name the targets that were mere addresses and are accounts now. `doctor` no longer asks about them."""
+    unbound = {one.address for one in before.targets if not one.is_account and caller.may_see(one.address)}
+    if bound := sorted(unbound & {one.address for one in stored.targets if one.is_account}):
+        named = ", ".join(bound[:_NAMED_MEMBERS_MAX]) + (" and others" if len(bound) > _NAMED_MEMBERS_MAX else "")
+        caller.notices.add(f"{address} now follows the accounts that have {named}: remove those that are other people")
+
+
+async def _warn_of_foreign_members(caller: AdministrationCaller, account: AccountRow, stored: ForwardRow) -> None:
     """Name a domain of this server whose people cannot send as a list."""
-    stored = await caller.services.store.accounts.find_forward(account.id)
-    unbound = [one for one in (stored.targets if stored else ()) if not (one.is_account or one.is_group)]
+    unbound = [one for one in stored.targets if not (one.is_account or one.is_group)]
     for domain in sorted({one.address.rpartition("@")[2] for one in unbound}):
         organisation = await find_organisation(caller, domain)
         if organisation is not None and account.address.rpartition("@")[2] not in organisation.domains:

@@ -49,8 +49,10 @@ class CustomerTests(OrganisationCase):
         self.assertEqual(self.list_unbound_members(), [])
         self.call_ok("PUT", "/domains/other.example/links/third.example")
         self.assertEqual(self.list_unbound_members(), [KIM])
-        self.call_ok("PUT", f"/forwards/{LIST}", {"targets": [KIM, ANN]})
+        first, second = (self.call("PUT", f"/forwards/{LIST}", {"targets": [KIM, ANN]}) for _ in range(2))
         self.assertEqual(self.list_unbound_members(), [])
+        self.assertIn(f"now follows the accounts that have {KIM}%3A", str(first.headers))
+        self.assertNotIn("now follows", str(second.headers))
 
     def test_list_of_an_administrator_follows_no_account_outside_the_administered_domains(self) -> None:
         self.create(KIM)
