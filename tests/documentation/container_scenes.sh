@@ -224,6 +224,14 @@ try_wrong_variables() {
     SORA_DOMAIN=example.org SORA_HOSTNAME=mail expect_failure 'correct SORA_HOSTNAME' docker compose run --rm mail
 }
 
+# A reload checks the configuration with the server's variables, which no shell could read.
+try_environment_file() {
+    echo 'LENGTH=many $letters' | in_host tee /etc/sora/environment
+    in_host sed -i 's/^password_min_length = 12/password_min_length = "env-or-default:LENGTH"/' /etc/sora.toml
+    expect_failure auth.password_min_length in_host systemctl reload sora
+    in_host sed -i 's/"env-or-default:LENGTH"/12/' /etc/sora.toml
+}
+
 try_new_host() {
     local password
     password=$(in_host cat /etc/sora-host/first-password)
@@ -236,6 +244,7 @@ try_new_host() {
     try_mail 0 direct
     wait_for in_host grep done /etc/sora-host/last-backup
     in_host systemctl reload postfix
+    try_environment_file
     in_host sora-admin doctor > /srv/doctor.log || { cat /srv/doctor.log; return 1; }
     if grep 'seems to hide' /srv/doctor.log; then return 1; fi
     for _ in $(seq 8); do relay_from_gateway; done
