@@ -184,8 +184,10 @@ def collect_host_files(configuration: Configuration, config: Path) -> HostFiles:
             host_files.add_path(path, is_needed=True)
     if config == HOST_FILE or config.is_relative_to(SETTINGS_FOLDER):
         for entry in sorted(SETTINGS_FOLDER.iterdir()) if os.access(SETTINGS_FOLDER, os.R_OK) else ():
+            # Kubernetes keeps the files of a volume in such folders, and links to each file.
+            is_copy = entry.name.startswith("..") or _REPLACED_FILE.search(entry.name)
             # Only root can read the file with the variables, whose values are known already.
-            if entry.name not in ("environment", "restored") and not _REPLACED_FILE.search(entry.name):
+            if entry.name not in ("environment", "restored") and not is_copy:
                 host_files.add_path(entry, is_needed=False)
     if is_beside_postfix(configuration):
         for path in (*POSTFIX_FILES, *RSPAMD_SETTINGS, sender_rewriting.SETTINGS_FILE):

@@ -61,6 +61,14 @@ class HostFileTests(unittest.SynchronousTestCase):
         self.assertIn(f'global_path = "{there}/scripts"'.encode(), files[HOST_FILE])
         self.assertEqual(saved.format_environment(), b'SECOND="' + b"08" * 32 + b'"\n')
 
+    def test_config_map_of_kubernetes_is_saved_once_and_without_a_warning(self) -> None:
+        self.patch(host_files, "SETTINGS_FOLDER", self.folder)
+        (self.folder / "..2026_01_01").mkdir()
+        (self.folder / "..data").symlink_to("..2026_01_01")
+        (self.folder / "sora.toml").symlink_to("..data/sora.toml")
+        saved = self.collect(STATE)
+        self.assertEqual((saved.files, saved.warnings), ({self.folder / "sora.toml": STATE.encode()}, []))
+
     def test_restore_on_a_new_host_brings_back_all_domains_and_dkim_keys(self) -> None:
         files = {
             "main.cf": "virtual_mailbox_domains = a.example,\n  hash:/etc/x b.example\n",
