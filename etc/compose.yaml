@@ -14,8 +14,8 @@ services:
   sora:
     build: ..
     image: sora
-    # Relays demand a full name, and a replaced container must keep it.
-    hostname: ${SORA_HOSTNAME:-sora.localdomain}
+    # Relays demand a full name, and a replaced container must keep it. compose.toml says why it is not SORA_HOSTNAME.
+    hostname: sora.localdomain
     depends_on:
       database:
         condition: service_healthy
@@ -30,6 +30,7 @@ services:
     environment:
       SORA_CONFIG: /etc/sora/sora.toml
       # These come from the shell, or from the file etc/.env.
+      SORA_HOSTNAME:
       SORA_BACKUP_PLACE:
       SORA_BACKUP_KEY:
       SORA_PASSWORD_MIN_LENGTH:

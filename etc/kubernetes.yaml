@@ -24,6 +24,7 @@ data:
     [embedded]
     state = "/var/lib/sora"
 
+    # Its certificate is verified. For a private authority, add a file to the secret and name it as ca_file.
     [database]
     hosts = ["db1.example.org", "db2.example.org"]
     password = "file:/run/secrets/sora/database-password"
@@ -58,6 +59,11 @@ data:
 
     [auth]
     password_min_length = 12
+
+    # The ports of the Service below and your mail server, for the records of `sora-admin dns`.
+    [autoconfig]
+    services = ["imaps://mail.example.org", "jmap://mail.example.org", "submissions://smtp.example.org"]
+    mx_hosts = ["smtp.example.org"]
 
     [tls]
     cert_file = "/run/secrets/sora-tls/tls.crt"

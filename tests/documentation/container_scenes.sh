@@ -313,6 +313,8 @@ try_store() {
     use_mail expect 1
     curl --insecure 'https://mail.example.org/mail/config-v1.1.xml?emailaddress=ann@example.org' | grep '<port>993<'
     echo short | expect_failure 12 podman exec --interactive sora sora-admin accounts create --email bob@example.org --password-stdin
+    # The operator's own relay has this name.
+    podman exec sora getent hosts mail.example.org | grep 192.0.2.1
     mkdir /srv/of-root
     expect_failure chown docker run --rm --volume /srv/of-root:/var/lib/sora sora
 }

@@ -103,6 +103,11 @@ class KubernetesTests(unittest.SynchronousTestCase):
             self.assertEqual(service["spec"]["selector"], self.deployment["spec"]["selector"]["matchLabels"])
             self.assertLessEqual({one["targetPort"] for one in service["spec"].get("ports", ())}, set(named))
 
+    def test_kubernetes_tells_clients_the_ports_of_its_load_balancer(self) -> None:
+        [public] = (one["spec"] for one in self.objects if one.get("spec", {}).get("type") == "LoadBalancer")
+        told = {service.port for service in read(self.text).autoconfig.services}
+        self.assertLessEqual({one["port"] for one in public["ports"]}, told)
+
     def test_kubernetes_probes_use_the_metrics_port(self) -> None:
         asked = {name: self.container[name]["httpGet"] for name in ("startupProbe", "livenessProbe", "readinessProbe")}
         self.assertEqual({one["port"] for one in asked.values()}, {"metrics"})
@@ -141,6 +146,11 @@ class ImageTests(unittest.SynchronousTestCase):
             {server.type for server in required}, {"imap", "lmtp", "managesieve", "http_user_api", "http_api"}
         )
         self.assertGreater(min(ports(self.configuration)[server.name] for server in required), 1023)
+
+    def test_server_takes_its_host_name_from_a_variable(self) -> None:
+        for name in ("container.toml", "compose.toml"):
+            settings = read((ETC / name).read_text(), {"SORA_HOSTNAME": "mail.example.org"})
+            self.assertEqual(settings.process.hostname, "mail.example.org")
 
     def test_container_has_a_relay_only_if_its_variables_name_one(self) -> None:
         variables = {
