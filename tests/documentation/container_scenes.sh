@@ -288,7 +288,7 @@ try_upgraded_host() {
 
 lose_volumes() {
     docker compose down --volumes
-    SORA_BACKUPS=/srv/sora-backups expect_failure '`backups` belongs to an existing host' docker compose run --rm mail
+    SORA_BACKUPS=/srv/sora-copy expect_failure '`backups` belongs to an existing host' docker compose run --rm mail
     docker compose down --volumes
 }
 
