@@ -36,6 +36,9 @@ class DiskComparisonTests(unittest.SynchronousTestCase):
         disks.MOUNT_TABLE.write_text(f"1 0 8:1 / / rw - ext4 /dev/x rw\n2 1 {device} / {point} rw - {kind} rw\n")
         return compare_disks(place or self.place, [self.folder / "mail"])
 
+    def test_own_files_of_a_container_are_not_another_disk(self) -> None:
+        self.assertEqual(self.compare("0:50", "overlay overlay"), PlaceDistance.CONTAINER)
+
     def test_partition_or_logical_volume_of_the_same_disk_is_the_same_disk(self) -> None:
         self.assertEqual({self.compare(device) for device in ("8:1", "8:2", "253:0")}, {PlaceDistance.SAME_DISK})
         self.assertIs(self.compare("0:40", "btrfs /dev/sda2"), PlaceDistance.SAME_DISK)

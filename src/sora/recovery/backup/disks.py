@@ -29,6 +29,8 @@ class PlaceDistance(Enum):
     SAME_DISK = auto()
     SAME_HOST = auto()
     """A bucket on the loopback interface."""
+    CONTAINER = auto()
+    """Among the container's own files, while the mail has a volume."""
     UNKNOWN = auto()
     """Another disk, which may or may not outlast the host; or a directory that cannot be examined."""
     ELSEWHERE = auto()
@@ -75,7 +77,9 @@ def compare_disks(place: Path, mail_directories: Sequence[Path]) -> PlaceDistanc
         is_shared = any(disks & _list_disks(_find_mount(directory, mounts)) for directory in mail_directories)
     except OSError:
         return PlaceDistance.UNKNOWN
-    return PlaceDistance.SAME_DISK if is_shared else PlaceDistance.UNKNOWN
+    if is_shared:
+        return PlaceDistance.SAME_DISK
+    return PlaceDistance.CONTAINER if mount.file_system == "overlay" else PlaceDistance.UNKNOWN
 
 
 def make_write_setting(place: Path) -> str:

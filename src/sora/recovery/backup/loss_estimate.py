@@ -31,6 +31,7 @@ _OPENING: Final = "if this host vanished now, "
 _ON_THIS_HOST: Final = {
     PlaceDistance.SAME_DISK: "is on the same disk",
     PlaceDistance.SAME_HOST: "is on this host",
+    PlaceDistance.CONTAINER: "is in no volume, and is deleted with this container",
 }
 
 
