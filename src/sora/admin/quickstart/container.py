@@ -24,6 +24,8 @@ from sora.storage.disk.root_access import write_file_safely
 T = TypeVar("T")
 PASSWORD_FILE: Final = Path("/etc/sora-host/first-password")
 """The first account's password, which must not be in the container's log."""
+_DISABLED_FOLDER: Final = Path("/etc/sora-host/disabled")
+"""`systemctl disable` puts a file with the service's name here."""
 _ROOT: Final = Path("/")
 _IN_CONTAINER: Final = "docker compose exec mail"
 
@@ -81,11 +83,26 @@ def start_host() -> None:
     if is_new:
         print_text(f"\nPut `{_IN_CONTAINER}` before each command.")
         print_text(f"Sign in at https://{hostname}/ as {variables.email}: `cat {PASSWORD_FILE}` prints the password.")
-    elif hostname != variables.hostname or postfix_domains.find_refused_domains([variables.email]):
-        command = f"{_IN_CONTAINER} sora-admin quickstart {variables.domain} --hostname {variables.hostname}"
-        print_text(f"Only the first start reads the names in .env. To apply the present ones, run: {command}")
     else:
-        print_text(f"{hostname} has started. `{_IN_CONTAINER} sora-admin dns {variables.domain}` prints its records.")
+        has_domain = not postfix_domains.find_refused_domains([variables.email])
+        print_text(describe_later_start(variables, hostname, has_domain=has_domain))
+
+
+def describe_later_start(variables: HostVariables, hostname: str, *, has_domain: bool) -> str:
+    """Return the last words of a start. If `.env` and the host differ, the operator may have changed either."""
+    admin = f"{_IN_CONTAINER} sora-admin"
+    if has_domain and hostname == variables.hostname:
+        return f"{hostname} has started. `{admin} dns {variables.domain}` prints its records."
+    difference = f"is {hostname}, not {variables.hostname}" if has_domain else f"has no domain {variables.domain}"
+    lines = [
+        f"This host {difference}. If that is right, correct .env.",
+        "Only the first start reads its names. To apply the present ones, run:",
+        f"    {admin} quickstart {variables.domain} --hostname {variables.hostname} --email {variables.email}",
+    ]
+    if not has_domain:
+        lines.append(f"    {admin} administrators set --email {variables.email} --everything")
+        lines.append("The former domain stays until you remove it, as docs/operate/domains.md says.")
+    return "\n".join(lines)
 
 
 def _run_quickstart(variables: HostVariables) -> None:
@@ -107,6 +124,9 @@ def _start_services() -> None:
     # A host whose queue was lost goes on with an empty one.
     host.make_folder(Path(volumes.MOUNT_POINTS["queue"], "sora"), owner=unit.ACCOUNT, group="postfix", mode=0o2750)
     for name in ("redis-server", "rspamd", "postsrsd", "sora", "postfix", unit.BACKUP_TIMER, unit.DOCTOR_TIMER):
+        if (_DISABLED_FOLDER / name).exists():
+            print_text(f"{name} is disabled: `{_IN_CONTAINER} systemctl enable --now {name}` starts it.", err=True)
+            continue
         if name == "postfix":
             # Mail would pass unfiltered and unsigned.
             host.wait_until(spam_filter.is_running, spam_filter.START_TIME_MAX)

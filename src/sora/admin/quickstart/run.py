@@ -486,9 +486,9 @@ def _wait_for_spam_filter() -> None:
         return
     print_text("Rspamd prepares its patterns, which may take a minute")
     if not host.wait_until(spam_filter.is_running, spam_filter.START_TIME_MAX):
+        log = "`journalctl --unit rspamd`" if host.is_container_host() else "/var/log/rspamd/rspamd.log"
         print_text(
-            "sora-admin: Rspamd does not answer, so mail is neither filtered nor signed; "
-            "/var/log/rspamd/rspamd.log has the reason",
+            f"sora-admin: Rspamd does not answer, so mail is neither filtered nor signed; {log} has the reason",
             err=True,
         )
 
