@@ -242,6 +242,7 @@ try_new_host() {
     "${OUTSIDE[@]}" curl --cacert /srv/root.pem --user "postmaster@example.org:$password" imaps://mail.example.org/
     echo "$PASSWORD" | in_host sora-admin accounts create --email ann@example.org --password-stdin
     try_mail 0 direct
+    in_host journalctl --since -1h --grep postfix | grep status=sent
     wait_for in_host grep done /etc/sora-host/last-backup
     in_host systemctl reload postfix
     try_environment_file
@@ -250,9 +251,9 @@ try_new_host() {
     for _ in $(seq 8); do relay_from_gateway; done
     in_host sora-admin doctor ports | grep 'seems to hide'
     for service in postsrsd postfix sora; do
-        in_host systemctl stop $service
+        in_host systemctl disable --now $service
         expect_failure unhealthy podman healthcheck run $CONTAINER
-        in_host systemctl start $service
+        in_host systemctl enable --now $service
     done
     wait_for podman healthcheck run $CONTAINER
 }
