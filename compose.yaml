@@ -14,6 +14,8 @@ services:
       SORA_HOSTNAME: ${SORA_HOSTNAME:?write the name of this host into the file .env, as in SORA_HOSTNAME=mail.example.org}
       SORA_EMAIL: ${SORA_EMAIL:-postmaster}
       SORA_QUICKSTART_OPTIONS: ${SORA_QUICKSTART_OPTIONS:-}
+      # For logs, Sieve scripts and the hour of the backup, as in TZ=Europe/Paris. The default is UTC.
+      TZ:
     restart: unless-stopped
     init: true
     stop_grace_period: 2m

@@ -4,6 +4,7 @@ A file follows the image unless quickstart or the operator has changed it. To te
 files that its last image had. The record is written last, so an interrupted update is repeated.
 """
 
+import errno
 import hashlib
 import json
 import os
@@ -22,6 +23,8 @@ _ENGINE_FILES: Final = ("hostname", "hosts", "mtab", "resolv.conf")
 _PROGRAM_FILES: Final = ("group", "gshadow", "ld.so.cache", "passwd", "shadow")
 """These must suit the programs of the image, so they follow it even if they were changed."""
 _FOLDER: Final = "folder"
+_MOUNT_ERRORS: Final = (errno.EBUSY, errno.EROFS)
+"""The operator has mounted a file or a read-only folder there, which counts as a change."""
 
 
 def _describe_entry(path: Path) -> str | None:
@@ -58,10 +61,14 @@ def update_settings(image: Path = IMAGE_SETTINGS, volume: Path = SETTINGS) -> No
         is_changed = present not in (None, former.get(name)) and name not in _PROGRAM_FILES
         if is_changed or present in (entries.get(name), _FOLDER):
             continue
-        if name in entries:
-            _copy_entry(image / name, volume / name)
-        else:
-            (volume / name).unlink()
+        try:
+            if name not in entries:
+                (volume / name).unlink()
+            elif (volume / name).parent.is_dir():
+                _copy_entry(image / name, volume / name)
+        except OSError as error:
+            if error.errno not in _MOUNT_ERRORS:
+                raise
     # The same image must also start on a full disk.
     if entries != former:
         write_file_safely(record, json.dumps(entries).encode(), 0o600)

@@ -1,6 +1,8 @@
 """A newer image updates the volume at /etc."""
 
+import errno
 from pathlib import Path
+from unittest import mock
 
 from twisted.trial import unittest
 
@@ -41,3 +43,13 @@ class ImageSettingsTests(unittest.SynchronousTestCase):
         update_settings(self.image, self.volume)
         self.assertEqual((self.volume / "passwd").read_text(), "first")
         self.assertFalse((self.volume / "hosts").exists())
+
+    def test_a_mount_of_the_operator_does_not_stop_the_update_but_a_full_disk_does(self) -> None:
+        (self.image / "mounted").mkdir()
+        for name in ("mounted/file", "passwd"):
+            (self.image / name).write_text("second")
+        with mock.patch.object(Path, "mkdir", side_effect=OSError(errno.ENOSPC, "full")):
+            self.assertRaises(OSError, update_settings, self.image, self.volume)
+        with mock.patch.object(Path, "mkdir", side_effect=OSError(errno.EROFS, "read-only")):
+            update_settings(self.image, self.volume)
+        self.assertEqual((self.volume / "passwd").read_text(), "second")
