@@ -232,6 +232,11 @@ try_environment_file() {
     in_host sed -i 's/"env-or-default:LENGTH"/12/' /etc/sora.toml
 }
 
+try_crash_of_rspamd() {
+    in_host supervisorctl signal KILL rspamd
+    wait_for in_host sh -c 'pgrep --parent "$(supervisorctl pid rspamd)" --full "^rspamd: rspamd_proxy"'
+}
+
 try_new_host() {
     local password
     password=$(in_host cat /etc/sora-host/first-password)
@@ -250,6 +255,7 @@ try_new_host() {
     if grep 'seems to hide' /srv/doctor.log; then return 1; fi
     for _ in $(seq 8); do relay_from_gateway; done
     in_host sora-admin doctor ports | grep 'seems to hide'
+    try_crash_of_rspamd
     for service in postsrsd postfix sora; do
         in_host systemctl disable --now $service
         expect_failure unhealthy podman healthcheck run $CONTAINER

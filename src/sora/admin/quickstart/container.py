@@ -66,7 +66,9 @@ def prepare_volumes() -> None:
     """Make the volumes fit for this image, without a trace that `volumes` would take for a host."""
     volumes.require_mounts(Path("/proc/mounts").read_text("utf-8", "replace"))
     update_settings()
-    # A new directory of the engine's machine belongs to root.
+    # A directory of the engine's machine has the owner and the umask of whoever made it.
+    for name in ("settings", "queue"):
+        host.make_folder(Path(volumes.MOUNT_POINTS[name]), owner="root", group="root", mode=0o755)
     host.make_folder(spam_filter.KEY_FOLDER.parent, owner=spam_filter.GROUP, group=spam_filter.GROUP, mode=0o750)
     if not sender_rewriting.SECRET_FILE.exists():
         host.write_secret(sender_rewriting.SECRET_FILE, f"{secrets.token_urlsafe(24)}\n", group=unit.ACCOUNT)
