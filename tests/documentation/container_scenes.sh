@@ -179,7 +179,8 @@ start_internet() {
 publish_records() {
     sed -En 's/" "/","/g; s/^(\S+)\. .* IN TXT /txt-record=\1,/p; s/^(\S+)\. .* IN MX 10 (.*)\./mx-host=\1,\2/p' > /srv/records
     if [ -e /srv/dns.pid ]; then kill "$(cat /srv/dns.pid)"; wait_for test ! -d "/proc/$(cat /srv/dns.pid)"; fi
-    start_daemon dns "${OUTSIDE[@]}" dnsmasq --no-daemon --no-resolv --no-hosts --conf-file=/srv/records --local=/#/ \
+    # With --no-daemon, it would answer nobody while Rspamd holds a TCP connection.
+    start_daemon dns "${OUTSIDE[@]}" dnsmasq --keep-in-foreground --no-resolv --no-hosts --conf-file=/srv/records --local=/#/ \
         --host-record=mail.example.org,autoconfig.example.org,autodiscover.example.org,192.0.2.1 \
         --host-record=other.example.net,acme.example.net,smtp.example.net,192.0.2.2 \
         --mx-host=example.com,other.example.net '--txt-record=example.com,v=spf1 mx -all'
