@@ -10,6 +10,7 @@ import attrs
 from cryptography import x509
 
 from sora.core.errors import ConfigurationInvalid
+from sora.host.setup import host
 from sora.host.setup.configuration import CERTIFICATE_FILE, KEY_FILE, TLS_FOLDER
 from sora.host.setup.files import TextFile, keep_copy
 from sora.host.setup.unit import ACCOUNT
@@ -19,6 +20,8 @@ from sora.net.tls import ensure_self_signed
 
 LETSENCRYPT: Final = Path("/etc/letsencrypt")
 """The folder of certbot, with its certificates and renewal hooks."""
+_CONTAINER_HOOK: Final = Path("/etc/sora/certbot-hook")
+"""certbot works outside the container, so `etc/host/bin/run-service` runs the hook there."""
 _HOOK_TEMPLATE: Final = """\
 #!/bin/sh
 # certbot runs this when it has renewed a certificate: sora and Postfix read a copy, because its keys are root's alone.
@@ -108,7 +111,8 @@ def make_renewal_hook(certificate: OperatorCertificate) -> TextFile | None:
     if certificate.lineage is None:
         return None
     text = _HOOK_TEMPLATE.format(lineage=certificate.lineage, certificate=CERTIFICATE_FILE, key=KEY_FILE, group=ACCOUNT)
-    return TextFile(path=LETSENCRYPT / "renewal-hooks/deploy/sora", text=text, mode=0o755)
+    path = _CONTAINER_HOOK if host.is_container_host() else LETSENCRYPT / "renewal-hooks/deploy/sora"
+    return TextFile(path=path, text=text, mode=0o755)
 
 
 def is_changed_hook(hook: TextFile) -> bool:

@@ -3,7 +3,7 @@
 import attrs
 
 from sora.core.errors import ConfigurationInvalid
-from sora.host.setup import certificate, configuration, plan, postfix, unit
+from sora.host.setup import certificate, configuration, host, plan, postfix, unit
 from sora.host.setup.certificate import OperatorCertificate
 from sora.host.setup.configuration import ServiceParts
 from sora.host.setup.files import keep_copy
@@ -63,6 +63,13 @@ class ChangedConfigurationTests(PackageHostCase):
 
 
 class RenewalHookTests(PackageHostCase):
+    def test_a_container_writes_no_hook_into_the_folder_of_certbot(self) -> None:
+        self.patch(host, "is_container_host", lambda: True)
+        folder = certificate.LETSENCRYPT / "live/mail.example.org"
+        hook = certificate.make_renewal_hook(OperatorCertificate(folder / "chain.pem", folder / "key.pem"))
+        assert hook is not None
+        self.assertEqual(str(hook.path), "/etc/sora/certbot-hook")
+
     def test_quickstart_replaces_its_certbot_hook_only_if_the_operator_has_not_edited_it(self) -> None:
         folders = [certificate.LETSENCRYPT / "live" / name for name in ("former", "new")]
         former, new = (OperatorCertificate(folder / "chain.pem", folder / "key.pem") for folder in folders)
