@@ -1,5 +1,6 @@
 """Brings a lost host back on an empty one: its files, its mail, and the services around it."""
 
+import errno
 import os
 import re
 import sys
@@ -28,6 +29,7 @@ from sora.config.load import SecretRequirement, parse_configuration
 from sora.config.location import HOST_FILE
 from sora.config.model import Configuration
 from sora.core.errors import SoraError
+from sora.host.container import volumes
 from sora.host.setup import host, postfix, root_alias, sender_rewriting, spam_filter, unit
 from sora.host.setup.answers import parse_domain
 from sora.host.setup.dkim_keys import parse_key_file
@@ -36,7 +38,7 @@ from sora.host.setup.plan import UNIT_FOLDER
 from sora.host.setup.toml_editing import set_setting
 from sora.recovery.errors import BackupFailed
 from sora.storage.disk.object_store import STORE_FOLDERS
-from sora.storage.disk.root_access import FileOwner, find_directory_owner, write_file_safely
+from sora.storage.disk.root_access import FileOwner, find_directory_owner, open_folder_safely, write_file_safely
 
 if TYPE_CHECKING:
     from sora.aio import Reactor
@@ -139,6 +141,8 @@ class NewHost:
 
     def install_files(self) -> Configuration:
         """Create the server's account, write the files, and return the configuration. Raises `OSError`."""
+        if host.is_container_host():
+            volumes.record_restore_start()
         if host.has_systemctl() and (UNIT_FOLDER / "sora.service").exists():
             host.run_program("systemctl", "stop", "sora")
         if not host.has_account():
@@ -176,9 +180,14 @@ class NewHost:
 
     def start_services(self) -> None:
         """Set up and start the server and, if the lost host had them, Postfix and Rspamd."""
-        if not self.domains:
+        if self.domains:
+            self._start_mail_host()
+        else:
             self._start_server_alone()
-            return
+        if host.is_container_host():
+            volumes.record_restore_end()
+
+    def _start_mail_host(self) -> None:
         keys = self.saved.list_dkim_keys()
         packages = ["postfix"] if not host.has_program("postconf") else []
         if keys:
@@ -245,9 +254,24 @@ async def prepare_nightly_backups(configuration: Configuration, reactor: "Reacto
         await open_place(configuration, location, reactor, closers).open(create=True)
     except BackupFailed:
         # Quickstart has made a backup of the empty host, with a key of its own.
-        print_text(f"what was there is kept in {unit.BACKUPS.rename(find_unused_name(unit.BACKUPS))}")
+        print_text(f"what was there is kept in {_set_backups_aside(unit.BACKUPS)}")
         host.give_backups_to_server(unit.BACKUPS)
         await open_place(configuration, location, reactor, closers).open(create=True)
+
+
+def _set_backups_aside(place: Path) -> Path:
+    """Move the backups to an unused name, and return it. Those of a mount point, such as a volume, stay inside it."""
+    try:
+        return place.rename(find_unused_name(place))
+    except OSError as error:
+        if error.errno != errno.EBUSY:
+            raise
+    kept = find_unused_name(place / place.name)
+    with open_folder_safely(kept, create=True) as folder:
+        for name in STORE_FOLDERS:
+            with suppress(FileNotFoundError):
+                os.rename(place / name, name, dst_dir_fd=folder)
+    return kept
 
 
 def plan_new_host(saved: HostFiles) -> NewHost:

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from sora.core.errors import Impossible
+from sora.storage.disk.root_access import write_file_safely
 
 MOUNT_POINTS: Final = {
     "settings": "/etc",
@@ -17,6 +18,8 @@ MOUNT_POINTS: Final = {
 }
 UNFINISHED_FILE: Final = "etc/sora-host/unfinished"
 """This file exists from the first start until quickstart has succeeded."""
+_RESTORING_FILE: Final = "etc/sora-host/restoring"
+"""This file exists from the start of a restore into empty volumes until one has succeeded."""
 _TRACES: Final = {
     "settings": ("sora.toml",),
     "mail": ("postgres", "objects", "tls"),
@@ -35,8 +38,22 @@ def require_mounts(mount_table: str) -> None:
             raise Impossible(f"{path} would be lost with this container: mount the volume `{name}` there")
 
 
+def record_restore_start(root: Path = Path("/")) -> None:
+    """Keep a half restored host from starting. An existing host must still start if the restore is refused."""
+    if not (root / "etc/sora.toml").exists():
+        write_file_safely(root / _RESTORING_FILE, b"", 0o600)
+
+
+def record_restore_end(root: Path = Path("/")) -> None:
+    """Let the restored host start, and without the quickstart that an earlier start has left unfinished."""
+    for name in (UNFINISHED_FILE, _RESTORING_FILE):
+        (root / name).unlink(missing_ok=True)
+
+
 def needs_quickstart(root: Path) -> bool:
-    """Tell whether the volumes below `root` are those of a new host. Raises `Impossible` if a needed one is empty."""
+    """Tell whether the volumes below `root` are those of a new host. Raises `Impossible` for a part of a host."""
+    if (root / _RESTORING_FILE).exists():
+        raise Impossible("the restore has not finished: run `docker compose stop`, and then the restore again")
     used = [
         name
         for name, path in MOUNT_POINTS.items()

@@ -1,5 +1,6 @@
 """Tests of host files in backups. A backup must not be able to choose where root reads or writes."""
 
+import errno
 import os
 import re
 from pathlib import Path
@@ -244,6 +245,17 @@ class HostFileTests(unittest.SynchronousTestCase):
             self.successResultOf(aio.start(new_host.prepare_nightly_backups(configuration, clock, [])))
             self.assertEqual([list(store.objects) for store in stores.values()], [["format"]] * count)
         self.assertTrue((self.folder / "backups.old").is_dir())
+
+    def test_backups_with_another_key_are_kept_inside_a_mount_point(self) -> None:
+        def refuse_renaming(*_: Path) -> None:
+            raise OSError(errno.EBUSY, "Device or resource busy")
+
+        place = self.folder / "backups"
+        self.patch(Path, "rename", refuse_renaming)
+        for name in ("backups.old", "backups.old1"):
+            (place / "objects").mkdir(parents=True)
+            self.assertEqual(new_host._set_backups_aside(place), place / name)
+            self.assertTrue((place / name / "objects").is_dir())
 
     def test_hostile_backup_cannot_restore_files_outside_the_config_folder(self) -> None:
         saved = HostFiles(HOST_FILE, {HOST_FILE: b"", Path("/etc/cron.d/x"): b"", Path("/etc/postfix/master.cf"): b""})

@@ -6,6 +6,7 @@ from pathlib import Path
 from twisted.trial import unittest
 
 from sora.core.errors import Impossible
+from sora.host.container import volumes
 from sora.host.container.volumes import MOUNT_POINTS, UNFINISHED_FILE, needs_quickstart, require_mounts
 
 SETTINGS, RECORD = "etc/sora.toml", "etc/sora/dkim/example.org.txt"
@@ -14,8 +15,8 @@ QUEUE, BACKUPS = "var/spool/postfix/sora/lmtp", "var/backups/sora/objects/format
 
 
 class VolumeTests(unittest.SynchronousTestCase):
-    def is_new(self, *files: str) -> bool:
-        root = Path(self.mktemp())
+    def is_new(self, *files: str, root: Path | None = None) -> bool:
+        root = root or Path(self.mktemp())
         for name in files:
             (root / name).parent.mkdir(parents=True, exist_ok=True)
             (root / name).touch()
@@ -39,6 +40,20 @@ class VolumeTests(unittest.SynchronousTestCase):
     def test_host_starts_without_queue_and_backups_and_without_keys_that_it_never_had(self) -> None:
         self.assertFalse(self.is_new(MAIL, SETTINGS, RECORD, KEY))
         self.assertFalse(self.is_new(MAIL, SETTINGS))
+
+    def test_half_restored_host_does_not_start_and_a_restored_one_gets_no_quickstart(self) -> None:
+        root = Path(self.mktemp())
+        volumes.record_restore_start(root)
+        with self.assertRaisesRegex(Impossible, "restore has not finished"):
+            self.is_new(UNFINISHED_FILE, SETTINGS, MAIL, root=root)
+        volumes.record_restore_end(root)
+        self.assertFalse(needs_quickstart(root))
+
+    def test_existing_host_starts_after_a_refused_restore(self) -> None:
+        root = Path(self.mktemp())
+        self.assertFalse(self.is_new(SETTINGS, MAIL, root=root))
+        volumes.record_restore_start(root)
+        self.assertFalse(needs_quickstart(root))
 
     def test_forgotten_volume_is_named(self) -> None:
         table = "".join(f"/dev/vda {path} ext4 rw 0 0\n" for path in MOUNT_POINTS.values())
