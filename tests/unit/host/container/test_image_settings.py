@@ -28,6 +28,17 @@ class ImageSettingsTests(unittest.SynchronousTestCase):
         self.assertEqual([path.read_text() for path in self.volume.glob("postfix/*")], ["second"])
         self.assertEqual((self.volume / "link").readlink(), Path("second"))
 
+    def test_start_with_the_same_image_writes_nothing(self) -> None:
+        files = {path: path.lstat().st_ino for path in self.volume.rglob("*")}
+        update_settings(self.image, self.volume)
+        self.assertEqual({path: path.lstat().st_ino for path in self.volume.rglob("*")}, files)
+
+    def test_older_image_leaves_the_operators_file_in_a_folder_that_it_lacks(self) -> None:
+        (self.volume / "postfix/mine").touch()
+        (self.image / "postfix").rename(self.mktemp())
+        update_settings(self.image, self.volume)
+        self.assertEqual([path.name for path in self.volume.glob("postfix/*")], ["mine"])
+
     def test_changed_and_added_files_survive_several_images(self) -> None:
         names = ("postfix/main.cf", "postfix/postfix-files", "sora.toml")
         for name in names:
