@@ -238,6 +238,17 @@ try_crash_of_rspamd() {
     wait_for in_host sh -c 'pgrep --parent "$(supervisorctl pid rspamd)" --full "^rspamd: rspamd_proxy"'
 }
 
+# Redis hangs, and then Postfix lacks the room for a message.
+try_half_dead_host() {
+    wait_for in_host check-health
+    in_host bash -c 'supervisorctl signal STOP redis-server; : < /dev/tcp/127.0.0.1/6379'
+    expect_failure 'nothing answers' in_host check-health
+    in_host supervisorctl signal CONT redis-server
+    in_host sed -i 's/^message_size_limit = .*/&000000000/' /etc/postfix/main.cf
+    expect_failure 'disk is full' in_host check-health
+    in_host sed -i '/^message_size_limit/s/000000000$//' /etc/postfix/main.cf
+}
+
 try_new_host() {
     local password
     password=$(in_host cat /etc/sora-host/first-password)
@@ -257,6 +268,7 @@ try_new_host() {
     for _ in $(seq 8); do relay_from_gateway; done
     in_host sora-admin doctor ports | grep 'seems to hide'
     try_crash_of_rspamd
+    try_half_dead_host
     for service in postsrsd postfix sora; do
         in_host systemctl disable --now $service
         expect_failure unhealthy podman healthcheck run $CONTAINER

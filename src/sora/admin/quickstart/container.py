@@ -28,6 +28,7 @@ _DISABLED_FOLDER: Final = Path("/etc/sora-host/disabled")
 """`systemctl disable` puts a file with the service's name here."""
 _ROOT: Final = Path("/")
 _IN_CONTAINER: Final = "docker compose exec mail"
+_FAILURE_LINES_MAX: Final = 20
 
 
 @attrs.frozen(kw_only=True)
@@ -80,7 +81,10 @@ def start_host() -> None:
     is_new = volumes.needs_quickstart(_ROOT)
     if is_new:
         _run_quickstart(variables)
-    _start_services()
+    if failed := _start_services():
+        _print_failures()
+        print_text(f"The host runs without {' and '.join(failed)}: `{_IN_CONTAINER} journalctl` says more.", err=True)
+        return
     [hostname] = host.read_postfix_list("myhostname")
     if is_new:
         print_text(f"\nPut `{_IN_CONTAINER}` before each command.")
@@ -116,13 +120,19 @@ def _run_quickstart(variables: HostVariables) -> None:
     command += [f"--hostname={variables.hostname}", f"--email={variables.email}", *variables.options]
     if subprocess.run(command, input=PASSWORD_FILE.read_bytes(), check=False).returncode:  # noqa: S603  no shell
         # The container ends, so nobody could ask for its logs.
-        print_text(host.run_program("journalctl", "--grep", f"{host.START_FAILURE_TEXT}|fatal:").rstrip())
+        _print_failures()
         raise Impossible("quickstart has failed for the reason above, and the next start runs it again")
     unfinished.unlink()
 
 
-def _start_services() -> None:
-    """Start those that do not run. The container stays if one fails, so that the operator can correct its settings."""
+def _print_failures() -> None:
+    log = host.run_program("journalctl", "--grep", f"{host.START_FAILURE_TEXT}|fatal:")
+    print_text("\n".join(log.splitlines()[-_FAILURE_LINES_MAX:]))
+
+
+def _start_services() -> list[str]:
+    """Start those that do not run, and return those that fail. The container stays, so that they can be corrected."""
+    failed = []
     # A host whose queue was lost goes on with an empty one.
     host.make_folder(Path(volumes.MOUNT_POINTS["queue"], "sora"), owner=unit.ACCOUNT, group="postfix", mode=0o2750)
     for name in ("redis-server", "rspamd", "postsrsd", "sora", "postfix", unit.BACKUP_TIMER, unit.DOCTOR_TIMER):
@@ -136,6 +146,8 @@ def _start_services() -> None:
             host.run_program("systemctl", "start", name)
         except host.HostCommandFailed as error:
             print_text(str(error), err=True)
+            failed.append(name)
+    return failed
 
 
 if __name__ == "__main__":

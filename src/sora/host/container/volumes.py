@@ -38,9 +38,17 @@ def require_mounts(mount_table: str) -> None:
             raise Impossible(f"{path} would be lost with this container: mount the volume `{name}` there")
 
 
+def _list_used_volumes(root: Path) -> list[str]:
+    return [
+        name
+        for name, path in MOUNT_POINTS.items()
+        if any(any((root / path.lstrip("/")).glob(pattern)) for pattern in _TRACES[name])
+    ]
+
+
 def record_restore_start(root: Path = Path("/")) -> None:
     """Keep a half restored host from starting. An existing host must still start if the restore is refused."""
-    if not (root / "etc/sora.toml").exists():
+    if not {"settings", "mail"}.issubset(_list_used_volumes(root)):
         write_file_safely(root / _RESTORING_FILE, b"", 0o600)
 
 
@@ -54,11 +62,7 @@ def needs_quickstart(root: Path) -> bool:
     """Tell whether the volumes below `root` are those of a new host. Raises `Impossible` for a part of a host."""
     if (root / _RESTORING_FILE).exists():
         raise Impossible("the restore has not finished: run `docker compose stop`, and then the restore again")
-    used = [
-        name
-        for name, path in MOUNT_POINTS.items()
-        if any(any((root / path.lstrip("/")).glob(pattern)) for pattern in _TRACES[name])
-    ]
+    used = _list_used_volumes(root)
     # Backups without a database are those of another host, also after an interrupted first start.
     if not used or ((root / UNFINISHED_FILE).exists() and ("mail" in used or "backups" not in used)):
         return True

@@ -68,6 +68,7 @@ class ContainerStartTests(unittest.SynchronousTestCase):
         self.failing = "sora"
         container.start_host()
         self.assertIn("sora does not start", self.printed)
+        self.assertIn("runs without sora:", self.printed[-1])
         self.assertEqual(self.steps.index("wait for Rspamd") + 1, self.steps.index("postfix"))
 
     def test_secret_of_postsrsd_is_made_only_once(self) -> None:

@@ -49,6 +49,12 @@ class VolumeTests(unittest.SynchronousTestCase):
         volumes.record_restore_end(root)
         self.assertFalse(needs_quickstart(root))
 
+    def test_host_whose_lost_mail_is_half_restored_does_not_start(self) -> None:
+        root = Path(self.mktemp())
+        self.assertRaises(Impossible, self.is_new, SETTINGS, root=root)
+        volumes.record_restore_start(root)
+        self.assertRaisesRegex(Impossible, "restore has not finished", self.is_new, MAIL, root=root)
+
     def test_existing_host_starts_after_a_refused_restore(self) -> None:
         root = Path(self.mktemp())
         self.assertFalse(self.is_new(SETTINGS, MAIL, root=root))
