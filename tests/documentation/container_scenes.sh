@@ -277,6 +277,13 @@ try_new_host() {
     wait_for podman healthcheck run $CONTAINER
 }
 
+# The dry run leaves an empty database, also if it is refused.
+try_dry_run_in_empty_volume() {
+    local run=(docker compose run --rm --volume /srv/empty:/var/lib/sora mail)
+    "${run[@]}" sora-admin restore --dry-run || true
+    expect_failure 'restore has not finished' "${run[@]}"
+}
+
 # Kills the container while a message is in Postfix's queue, and replaces it.
 try_changed_host() {
     in_host postconf -e defer_transports=smtp
@@ -288,6 +295,7 @@ try_changed_host() {
     podman rm --force --time 0 $CONTAINER
     mkdir /srv/empty
     expect_failure '`mail` is empty' docker compose run --rm --volume /srv/empty:/var/lib/sora mail
+    try_dry_run_in_empty_volume
     docker compose up --wait
     in_host postqueue -f
     expect_signed_mail smarthost

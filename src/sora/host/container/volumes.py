@@ -18,8 +18,8 @@ MOUNT_POINTS: Final = {
 }
 UNFINISHED_FILE: Final = "etc/sora-host/unfinished"
 """This file exists from the first start until quickstart has succeeded."""
-_RESTORING_FILE: Final = "etc/sora-host/restoring"
-"""This file exists from the start of a restore into empty volumes until one has succeeded."""
+_RESTORING_FILES: Final = {"settings": "etc/sora-host/restoring", "mail": "var/lib/sora/restoring"}
+"""An empty volume gets its file when a restore begins, and keeps it until one has succeeded."""
 _TRACES: Final = {
     "settings": ("sora.toml",),
     "mail": ("postgres", "objects", "tls"),
@@ -38,31 +38,33 @@ def require_mounts(mount_table: str) -> None:
             raise Impossible(f"{path} would be lost with this container: mount the volume `{name}` there")
 
 
-def _list_used_volumes(root: Path) -> list[str]:
-    return [
-        name
-        for name, path in MOUNT_POINTS.items()
-        if any(any((root / path.lstrip("/")).glob(pattern)) for pattern in _TRACES[name])
-    ]
+def _is_used(name: str, root: Path) -> bool:
+    return any(any((root / MOUNT_POINTS[name].lstrip("/")).glob(pattern)) for pattern in _TRACES[name])
 
 
-def record_restore_start(root: Path = Path("/")) -> None:
-    """Keep a half restored host from starting. An existing host must still start if the restore is refused."""
-    if not {"settings", "mail"}.issubset(_list_used_volumes(root)):
-        write_file_safely(root / _RESTORING_FILE, b"", 0o600)
+def record_restore_start(*names: str, root: Path = Path("/")) -> None:
+    """Keep half restored volumes from starting. Used ones must still start if the restore is refused."""
+    for name in names:
+        if not _is_used(name, root):
+            write_file_safely(root / _RESTORING_FILES[name], b"", 0o600)
 
 
-def record_restore_end(root: Path = Path("/")) -> None:
-    """Let the restored host start, and without the quickstart that an earlier start has left unfinished."""
-    for name in (UNFINISHED_FILE, _RESTORING_FILE):
-        (root / name).unlink(missing_ok=True)
+def record_restore_end(*names: str, root: Path = Path("/")) -> None:
+    """Let the restored volumes start, and without the quickstart that an earlier start has left unfinished."""
+    if "settings" in names:
+        (root / UNFINISHED_FILE).unlink(missing_ok=True)
+    for name in names:
+        (root / _RESTORING_FILES[name]).unlink(missing_ok=True)
 
 
 def needs_quickstart(root: Path) -> bool:
     """Tell whether the volumes below `root` are those of a new host. Raises `Impossible` for a part of a host."""
-    if (root / _RESTORING_FILE).exists():
-        raise Impossible("the restore has not finished: run `docker compose stop`, and then the restore again")
-    used = _list_used_volumes(root)
+    for file in _RESTORING_FILES.values():
+        if (root / file).exists():
+            raise Impossible(
+                f"the restore has not finished, as /{file} shows: run `docker compose stop`, and then the restore again"
+            )
+    used = [name for name in MOUNT_POINTS if _is_used(name, root)]
     # Backups without a database are those of another host, also after an interrupted first start.
     if not used or ((root / UNFINISHED_FILE).exists() and ("mail" in used or "backups" not in used)):
         return True

@@ -43,22 +43,24 @@ class VolumeTests(unittest.SynchronousTestCase):
 
     def test_half_restored_host_does_not_start_and_a_restored_one_gets_no_quickstart(self) -> None:
         root = Path(self.mktemp())
-        volumes.record_restore_start(root)
+        volumes.record_restore_start("settings", "mail", root=root)
         with self.assertRaisesRegex(Impossible, "restore has not finished"):
             self.is_new(UNFINISHED_FILE, SETTINGS, MAIL, root=root)
-        volumes.record_restore_end(root)
+        volumes.record_restore_end("mail", root=root)
+        self.assertRaisesRegex(Impossible, "restore has not finished", needs_quickstart, root)
+        volumes.record_restore_end("settings", "mail", root=root)
         self.assertFalse(needs_quickstart(root))
 
     def test_host_whose_lost_mail_is_half_restored_does_not_start(self) -> None:
         root = Path(self.mktemp())
         self.assertRaises(Impossible, self.is_new, SETTINGS, root=root)
-        volumes.record_restore_start(root)
+        volumes.record_restore_start("settings", "mail", root=root)
         self.assertRaisesRegex(Impossible, "restore has not finished", self.is_new, MAIL, root=root)
 
     def test_existing_host_starts_after_a_refused_restore(self) -> None:
         root = Path(self.mktemp())
         self.assertFalse(self.is_new(SETTINGS, MAIL, root=root))
-        volumes.record_restore_start(root)
+        volumes.record_restore_start("settings", "mail", root=root)
         self.assertFalse(needs_quickstart(root))
 
     def test_forgotten_volume_is_named(self) -> None:
