@@ -10,7 +10,7 @@ from typing import Final
 
 import attrs
 
-from sora.storage.disk.root_access import act_in, find_last_owner
+from sora.storage.disk.root_access import FileOwner, act_as, act_in, find_last_owner
 
 PORT: Final = 5432
 """The port in the name of the socket that sora uses; servers that run for a conversion use other ports."""
@@ -115,15 +115,29 @@ def _select_working_in(pids: Iterable[int], directory: Path) -> list[int]:
         status = directory.stat()
     except OSError:
         return []
+    # A link must not make root signal the PostgreSQL of another account.
+    owner = find_last_owner(directory)
+    if owner is not None and owner.uid != status.st_uid:
+        return []
     working = []
     for pid in pids:
-        # Each start and stop asks this of all processes several times, and `Path` would triple the time.
         with contextlib.suppress(OSError):
-            if os.path.samestat(os.stat(f"{_PROC}/{pid}/cwd"), status):
+            if os.path.samestat(_stat_working_directory(pid, owner), status):
                 working.append(pid)
-    # A link must not make root signal the PostgreSQL of another account.
-    owner = find_last_owner(directory) if working else None
-    return working if owner is None or owner.uid == status.st_uid else []
+    return working
+
+
+def _stat_working_directory(pid: int, owner: FileOwner | None) -> os.stat_result:
+    # Each start and stop asks this of all processes several times, and `Path` would triple the time.
+    link = f"{_PROC}/{pid}/cwd"
+    try:
+        return os.stat(link)
+    except PermissionError:
+        if owner is None:
+            raise
+    # In a container, root lacks CAP_SYS_PTRACE, and sees this only with the rights of the process's account.
+    with act_as(owner):
+        return os.stat(link)
 
 
 def is_server_of(pid: int, data: Path) -> bool:
