@@ -153,6 +153,8 @@ def restore_host(host: CleanDebian, *, may_write: bool) -> None:
     compare_output(
         RESTORE_PAGE, run_step(host, RESTORE_PAGE.name, block.text, answers=block.answers), may_write=may_write
     )
+    # The restore has started this backup, which would refuse that of the next guide.
+    run_step(host, "the restored host is backed up", "systemctl start sora-backup")
 
 
 def move_host(host: CleanDebian) -> None:
