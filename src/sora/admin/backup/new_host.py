@@ -180,12 +180,14 @@ class NewHost:
 
     def start_services(self) -> None:
         """Set up and start the server and, if the lost host had them, Postfix and Rspamd."""
+        if host.is_container_host():
+            volumes.record_restore_end("mail")
         if self.domains:
             self._start_mail_host()
         else:
             self._start_server_alone()
         if host.is_container_host():
-            volumes.record_restore_end("settings", "mail")
+            volumes.record_restore_end("settings")
 
     def _start_mail_host(self) -> None:
         keys = self.saved.list_dkim_keys()

@@ -1,8 +1,12 @@
 """Tells from its volumes whether a container is a new mail host, an existing one, or only a part of one.
 
 A new database is made only if no volume shows an earlier host. An empty one would refuse that host's mail for good.
+
+Many commands leave a database in an empty mail volume. So the entry point marks that volume before it runs any command,
+and no server starts on it until a restore has succeeded, or the files of a whole volume are copied into it.
 """
 
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -19,7 +23,9 @@ MOUNT_POINTS: Final = {
 UNFINISHED_FILE: Final = "etc/sora-host/unfinished"
 """This file exists from the first start until quickstart has succeeded."""
 _RESTORING_FILES: Final = {"settings": "etc/sora-host/restoring", "mail": "var/lib/sora/restoring"}
-"""An empty volume gets its file when a restore begins, and keeps it until one has succeeded."""
+"""The marks of volumes that were empty, and wait for a restore. `etc/host/bin/systemctl` reads that of the mail."""
+_WHOLE_FILE: Final = "var/lib/sora/whole"
+"""A mail volume on which a host has started has this file. It comes along with a copy, and then cancels the mark."""
 _TRACES: Final = {
     "settings": ("sora.toml",),
     "mail": ("postgres", "objects", "tls"),
@@ -46,6 +52,8 @@ def record_restore_start(*names: str, root: Path = Path("/")) -> None:
     """Keep half restored volumes from starting. Used ones must still start if the restore is refused."""
     for name in names:
         if not _is_used(name, root):
+            if name == "mail":
+                (root / _WHOLE_FILE).unlink(missing_ok=True)
             write_file_safely(root / _RESTORING_FILES[name], b"", 0o600)
 
 
@@ -57,17 +65,50 @@ def record_restore_end(*names: str, root: Path = Path("/")) -> None:
         (root / _RESTORING_FILES[name]).unlink(missing_ok=True)
 
 
+def record_host_start(root: Path) -> None:
+    """Note that `needs_quickstart` has accepted the mail volume."""
+    record_restore_end("mail", root=root)
+    # A host with a full disk must still start.
+    with suppress(OSError):
+        write_file_safely(root / _WHOLE_FILE, b"", 0o644)
+
+
+def guard_mail_volume(root: Path) -> None:
+    """Before any command: see that nothing which it leaves in an empty volume passes for an existing host's mail."""
+    if not _is_mail_half_restored(root):
+        record_restore_end("mail", root=root)
+    if not _is_new_host(root):
+        record_restore_start("mail", root=root)
+
+
+def _is_mail_half_restored(root: Path) -> bool:
+    return (root / _RESTORING_FILES["mail"]).exists() and _is_used("mail", root) and not (root / _WHOLE_FILE).exists()
+
+
+def _list_used(root: Path) -> list[str]:
+    return [name for name in MOUNT_POINTS if _is_used(name, root)]
+
+
+def _is_new_host(root: Path) -> bool:
+    used = _list_used(root)
+    # Backups without a database are those of another host, also after an interrupted first start.
+    return not used or ((root / UNFINISHED_FILE).exists() and ("mail" in used or "backups" not in used))
+
+
 def needs_quickstart(root: Path) -> bool:
     """Tell whether the volumes below `root` are those of a new host. Raises `Impossible` for a part of a host."""
-    for file in _RESTORING_FILES.values():
-        if (root / file).exists():
-            raise Impossible(
-                f"the restore has not finished, as /{file} shows: run `docker compose stop`, and then the restore again"
-            )
-    used = [name for name in MOUNT_POINTS if _is_used(name, root)]
-    # Backups without a database are those of another host, also after an interrupted first start.
-    if not used or ((root / UNFINISHED_FILE).exists() and ("mail" in used or "backups" not in used)):
+    if (root / (file := _RESTORING_FILES["settings"])).exists():
+        raise Impossible(
+            f"the restore has not finished, as /{file} shows: run `docker compose stop`, and then the restore again"
+        )
+    if _is_mail_half_restored(root):
+        raise Impossible(
+            "the volume `mail` was empty, and its restore has not finished: run `docker compose stop`, and then the "
+            f"restore. If you have brought the mail back in another way, remove /{_RESTORING_FILES['mail']}"
+        )
+    if _is_new_host(root):
         return True
+    used = _list_used(root)
     signs_mail = any(root.glob("etc/sora/dkim/*.txt"))
     for name in ("mail", "settings", *(("rspamd",) if signs_mail else ())):
         if name not in used:
