@@ -4,10 +4,13 @@ The file has the form of systemd's `EnvironmentFile=` (systemd.exec(5)). A shell
 and `&` of a password for its own syntax.
 """
 
+import os
 import re
 import shlex
 import sys
 from typing import Final
+
+from sora.admin.terminal import print_content
 
 _QUOTED: Final = re.compile(r"""(?:'(?P<single>[^']*)'|"(?P<double>(?:[^"\\]|\\.)*)")[ \t]*""", re.DOTALL)
 _ASSIGNMENT: Final = re.compile(
@@ -34,4 +37,4 @@ def format_exports(text: str) -> str:
 
 
 if __name__ == "__main__":
-    sys.stdout.write(format_exports(sys.stdin.read()))
+    print_content(os.fsencode(format_exports(os.fsdecode(sys.stdin.buffer.read()))))

@@ -17,6 +17,8 @@ from typing import Final
 
 import attrs
 
+from sora.admin.terminal import print_text
+
 _FOLDER: Final = Path("/var/log/sora-host")
 _SHORT_OPTIONS: Final = {"u": "unit", "t": "unit", "g": "grep", "p": "priority", "S": "since", "n": "lines"}
 _LONG_OPTIONS: Final = ["unit=", "grep=", "priority=", "since=", "lines=", "vacuum-size=", "follow"]
@@ -33,7 +35,7 @@ _POSTFIX_TIME: Final = re.compile(r"\w{3} \d\d \d\d:\d\d:\d\d")
 
 @attrs.frozen(kw_only=True)
 class LogQuery:
-    """What the arguments ask for."""
+    """The logs and lines that the arguments select."""
 
     logs: list[Path]
     patterns: list[re.Pattern[str]]
@@ -128,14 +130,13 @@ def _run_query(query: LogQuery) -> None:
         for log in query.logs:
             Path(f"{log}.1").unlink(missing_ok=True)
         return
-    sys.stdout.writelines(read_lines(query, time.time()))
-    sys.stdout.flush()
+    for line in read_lines(query, time.time()):
+        print_text(line.removesuffix("\n"))
     if query.follows:
         command = ["tail", "--quiet", "--lines=0", f"--pid={os.getpid()}", "-F", *map(str, query.logs)]
         with subprocess.Popen(command, stdout=subprocess.PIPE, errors="replace") as tail:  # noqa: S603  no shell
             for line in filter(query.matches, tail.stdout or ()):
-                sys.stdout.write(line)
-                sys.stdout.flush()
+                print_text(line.removesuffix("\n"))
 
 
 if __name__ == "__main__":

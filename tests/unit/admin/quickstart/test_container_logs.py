@@ -7,7 +7,7 @@ from pathlib import Path
 
 from twisted.trial import unittest
 
-from sora.host.container.service_logs import parse_query, read_lines
+from sora.admin.quickstart.container_logs import parse_query, read_lines
 
 NOW = datetime.fromisoformat("2027-01-01 12:00").timestamp()
 OLD = "Dec 31 08:00:00 mail postfix/smtpd[5]: NOQUEUE: reject: <bbo@example.org>\n"

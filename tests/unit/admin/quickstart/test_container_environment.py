@@ -4,7 +4,7 @@ import subprocess
 
 from twisted.trial import unittest
 
-from sora.host.container.environment import format_exports
+from sora.admin.quickstart.container_environment import format_exports
 
 
 def read_secret(text: str) -> str:
