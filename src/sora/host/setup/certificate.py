@@ -20,8 +20,11 @@ from sora.net.tls import ensure_self_signed
 
 LETSENCRYPT: Final = Path("/etc/letsencrypt")
 """The folder of certbot, with its certificates and renewal hooks."""
-_CONTAINER_HOOK: Final = Path("/etc/sora/certbot-hook")
-"""certbot works outside the container, so `etc/host/bin/run-service` runs the hook there."""
+_CONTAINER_HOOK: Final = Path("/etc/sora-host/certbot-hook")
+"""certbot works outside the container, so `etc/host/bin/run-service` runs the hook there, as root.
+
+It is not in `/etc/sora`, which a restore fills from backups that the server's account can write.
+"""
 _HOOK_TEMPLATE: Final = """\
 #!/bin/sh
 # certbot runs this when it has renewed a certificate: sora and Postfix read a copy, because its keys are root's alone.

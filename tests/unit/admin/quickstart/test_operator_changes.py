@@ -68,7 +68,7 @@ class RenewalHookTests(PackageHostCase):
         folder = certificate.LETSENCRYPT / "live/mail.example.org"
         hook = certificate.make_renewal_hook(OperatorCertificate(folder / "chain.pem", folder / "key.pem"))
         assert hook is not None
-        self.assertEqual(str(hook.path), "/etc/sora/certbot-hook")
+        self.assertEqual(str(hook.path), "/etc/sora-host/certbot-hook")
 
     def test_quickstart_replaces_its_certbot_hook_only_if_the_operator_has_not_edited_it(self) -> None:
         folders = [certificate.LETSENCRYPT / "live" / name for name in ("former", "new")]
