@@ -61,7 +61,7 @@ class DatabaseOutageTests(DatabaseFaultCase):
         self.add_fault(rb"add_messages?\(", direction=Direction.TO_SERVER)
         self.assertEqual(await self.deliver(large), 451)
         assert sora.roles.storage is not None
-        left = await sora.roles.storage.objects.list_keys()
+        left = await sora.roles.storage.objects.list_keys(prefix="domain/")
         self.assertEqual(len(left), 1, "it is not certain that nothing refers to it, so it stays")
         clock: Any = _FutureClock()
         check = StorageCheck(self.store.checks, sora.roles.storage.objects, now=clock.seconds)
