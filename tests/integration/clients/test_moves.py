@@ -31,6 +31,23 @@ class LiveMoveTests(MovingTests):
             await self.wait_for_progress(sender, reader)
         await self.assert_nothing_lost(sender, reader)
 
+    @long_test
+    async def test_move_back_resumes_after_a_kill_between_creating_a_folder_and_setting_its_owner(self) -> None:
+        sender, reader = await self.start_workers()
+        self.assertEqual(await in_thread(self.migrate, *TO_SORA), 0, self.said)
+        maildir = self.dovecot.parent / "mail" / ANNA / "Maildir"
+        for *finished, last in (
+            [".Junk"],
+            [".Sent", ".Sent/cur"],
+            [".Drafts", ".Drafts/cur", ".Drafts/new", ".Drafts/tmp"],
+        ):
+            for name in finished:
+                (maildir / name).mkdir(0o700)
+                shutil.chown(maildir / name, "mail", "mail")
+            (maildir / last).mkdir(0o700)
+        self.assertEqual(await in_thread(self.migrate, *TO_DOVECOT), 0, self.said)
+        await self.assert_nothing_lost(sender, reader)
+
 
 MBSYNC = """
 IMAPAccount front

@@ -56,10 +56,15 @@ def make_mailbox(root: int, path: str) -> None:
 
 
 def _make_folder(name: str, *, within: int) -> None:
-    with suppress(FileExistsError):
+    try:
         os.mkdir(name, 0o700, dir_fd=within)
-        with open_folder(name, within=within) as descriptor:
-            _set_owner(descriptor, within=within)
+    except FileExistsError:
+        # A run that was killed before it set the owner has left an empty folder of root's, which Dovecot cannot use.
+        if os.lstat(name, dir_fd=within).st_uid != 0 or os.fstat(within).st_uid == 0:
+            return
+    with open_folder(name, within=within) as folder:
+        if not os.listdir(folder):
+            _set_owner(folder, within=within)
 
 
 def _set_owner(descriptor: int, *, within: int) -> None:

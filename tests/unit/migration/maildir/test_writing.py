@@ -7,6 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from sora.migration.maildir import writing
 from sora.migration.safe_files import open_folder
+from tests.support.needs import require
 
 
 class OwnerTests(SynchronousTestCase):
@@ -42,3 +43,13 @@ class OwnerTests(SynchronousTestCase):
         self.patch(os, "geteuid", lambda: 1000)
         self.write()
         self.assertEqual(self.given, {})
+
+    def test_existing_folder_changes_its_owner_only_if_it_is_empty_and_belongs_to_root(self) -> None:
+        require("root")
+        os.chown(self.path, 8, 8)
+        for name in ("cur/private", "new", "tmp"):
+            (self.path / name).mkdir(parents=True)
+        os.chown(self.path / "new", 9, 9)
+        with open_folder(str(self.path)) as root:
+            writing.make_mailbox(root, "")
+        self.assertEqual(self.given, {(self.path / "tmp").stat().st_ino: (8, 8)})
