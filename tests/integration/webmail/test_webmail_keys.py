@@ -44,6 +44,8 @@ HOLD_ALL = """(() => {
 })()"""
 """Keeps all requests and all drawing back, so no field can open until `releaseAll`."""
 RESET = """(() => {
+  // Otherwise it is saved during a later step, and joins the conversation.
+  if (store.state.draft) store.state.draft.isDiscarded = true;
   Object.assign(store.state, { draft: null, dialog: null });
   store.state.selected.clear();
   document.activeElement.blur();

@@ -6,6 +6,14 @@ from tests.integration.webmail.webmail_user import WebmailUser
 from tests.support.long import long_test
 
 BEST = ("Garden party", "Party in the garden", "Parties in gardens")
+TYPE_AND_RUN = """new Promise((resolve) => {
+  const field = document.querySelector("#search");
+  field.focus();
+  document.execCommand("insertText", false, "garden");
+  %s;
+  setTimeout(() => resolve([location.hash, field.value]), 300);
+})"""
+"""Runs a script in the pause before a search. Timers fire in order, so the result is read after that pause."""
 
 
 class SearchTests(FolderTests):
@@ -79,5 +87,29 @@ class SearchTests(FolderTests):
             user.click("Undo")
             user.wait("document.querySelector('.list .total').innerText.startsWith('7 conversations')")
             user.wait("document.querySelector('.row .subject').innerText === 'Garden'")
+
+        await self.visit(visit)
+
+    @long_test
+    async def test_pending_search_is_cancelled_only_if_the_user_goes_elsewhere(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            def read_place_after(script: str) -> list[str]:
+                place: list[str] = user.browser.run(TYPE_AND_RUN % script)
+                return place
+
+            self.append("INBOX", make_message("Garden"), make_message("Offer"))
+            user.sign_in()
+            user.wait_for_subjects("Offer", "Garden")
+            for selector in (".row a", "nav a[href^='#/settings']"):
+                link = f'document.querySelector("{selector}")'
+                address = user.browser.run(f"{link}.hash")
+                self.assertEqual(read_place_after(f"{link}.focus(); {link}.click()")[0], address)
+            # Leaving the field is not enough. Nor is an address that changes while the user types.
+            for script in ("document.querySelector('.row a').focus()", "location.hash = '#/inbox'"):
+                user.browser.run("location.hash = '#/'")
+                user.wait("document.querySelector('#search').value === ''")
+                user.wait_for_subjects("Offer", "Garden")
+                self.assertEqual(read_place_after(script), ["#/search/garden", "garden"])
+                user.wait_for_subjects("Garden")
 
         await self.visit(visit)

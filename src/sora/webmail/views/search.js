@@ -17,6 +17,11 @@ let origin = "";
 let timer = 0;
 
 onRoute((route, before) => {
+  // A search that has not begun yet would replace what the user has opened since.
+  if (!document.activeElement?.closest("form[role=search]")) {
+    clearTimeout(timer);
+    timer = 0;
+  }
   if (route.page === "search") {
     if (before.page === "mail") origin = before.mailbox;
     if (!timer && route.query !== typed.trim()) typed = route.query;
