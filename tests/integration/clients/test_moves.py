@@ -1,14 +1,18 @@
 """A migration from Dovecot to sora and back loses neither mail nor changes made in the meantime."""
 
+import os
 import re
 import shutil
 import smtplib
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from unittest import mock
 
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
+from sora.migration.maildir.writing import make_mailbox
+from sora.migration.safe_files import open_folder
 from tests.integration.clients.dovecot_server import PASSWORD
 from tests.integration.clients.moving import ENCRYPTION, TO_DOVECOT, TO_SORA, MovingTests
 from tests.integration.clients.working import Reader, Sender
@@ -35,16 +39,12 @@ class LiveMoveTests(MovingTests):
     async def test_move_back_resumes_after_a_kill_between_creating_a_folder_and_setting_its_owner(self) -> None:
         sender, reader = await self.start_workers()
         self.assertEqual(await in_thread(self.migrate, *TO_SORA), 0, self.said)
-        maildir = self.dovecot.parent / "mail" / ANNA / "Maildir"
-        for *finished, last in (
-            [".Junk"],
-            [".Sent", ".Sent/cur"],
-            [".Drafts", ".Drafts/cur", ".Drafts/new", ".Drafts/tmp"],
-        ):
-            for name in finished:
-                (maildir / name).mkdir(0o700)
-                shutil.chown(maildir / name, "mail", "mail")
-            (maildir / last).mkdir(0o700)
+        copy = self.copies / ANNA
+        with open_folder(str(copy if copy.exists() else self.copies.parent / ANNA / "Maildir")) as root:
+            for name, finished_count in ((".Drafts", 3), (".Sent", 1), (".Junk", 0)):
+                outcomes = [*[mock.DEFAULT] * finished_count, SystemExit]
+                with mock.patch("os.fchown", mock.Mock(wraps=os.fchown, side_effect=outcomes)):
+                    self.assertRaises(SystemExit, make_mailbox, root, name)
         self.assertEqual(await in_thread(self.migrate, *TO_DOVECOT), 0, self.said)
         await self.assert_nothing_lost(sender, reader)
 

@@ -1,6 +1,6 @@
 """Writes a mailbox of a Maildir: messages, and Dovecot's control files. Everything here blocks.
 
-Files get their final names only when they are complete. Links are not followed.
+Files and folders get their final names only when they are complete. Links are not followed.
 """
 
 import os
@@ -43,11 +43,11 @@ def make_mailbox(root: int, path: str) -> None:
     above = ""
     for level in filter(None, path.split("/")):
         with open_folder_at(root, above) as folder:
-            _make_folder(level, within=folder)
+            _add_folder(level, within=folder, root=root)
         above = f"{above}/{level}" if above else level
     with open_folder_at(root, path) as folder:
         for name in _MESSAGE_FOLDERS:
-            _make_folder(name, within=folder)
+            _add_folder(name, within=folder, root=root)
         if path.startswith("."):
             # In Maildir++, this file marks the folder as a mailbox within a Maildir.
             descriptor = os.open("maildirfolder", os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o600, dir_fd=folder)
@@ -55,16 +55,39 @@ def make_mailbox(root: int, path: str) -> None:
             os.close(descriptor)
 
 
-def _make_folder(name: str, *, within: int) -> None:
+def _add_folder(name: str, *, within: int, root: int) -> None:
+    """Create a missing folder in the Maildir's `tmp`, and move it into place once it has its owner.
+
+    Otherwise a killed run could leave a folder of root's, on which Dovecot fails.
+    """
+    if _has_entry(name, within=within):
+        return
+    _make_folder("tmp", within=root, owned_like=root)
+    with open_folder("tmp", within=root) as tmp:
+        arriving = secrets.token_hex(8)
+        _make_folder(arriving, within=tmp, owned_like=within)
+        try:
+            os.rename(arriving, name, src_dir_fd=tmp, dst_dir_fd=within)
+        except OSError:
+            os.rmdir(arriving, dir_fd=tmp)
+            # Dovecot may have created it meanwhile.
+            if not _has_entry(name, within=within):
+                raise
+
+
+def _has_entry(name: str, *, within: int) -> bool:
     try:
+        os.lstat(name, dir_fd=within)
+    except FileNotFoundError:
+        return False
+    return True
+
+
+def _make_folder(name: str, *, within: int, owned_like: int) -> None:
+    with suppress(FileExistsError):
         os.mkdir(name, 0o700, dir_fd=within)
-    except FileExistsError:
-        # A run that was killed before it set the owner has left an empty folder of root's, which Dovecot cannot use.
-        if os.lstat(name, dir_fd=within).st_uid != 0 or os.fstat(within).st_uid == 0:
-            return
-    with open_folder(name, within=within) as folder:
-        if not os.listdir(folder):
-            _set_owner(folder, within=within)
+        with open_folder(name, within=within) as descriptor:
+            _set_owner(descriptor, within=owned_like)
 
 
 def _set_owner(descriptor: int, *, within: int) -> None:

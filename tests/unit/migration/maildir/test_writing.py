@@ -1,13 +1,14 @@
 """Tests of the ownership of files that are written into a Maildir."""
 
+import errno
 import os
 from pathlib import Path
+from unittest import mock
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.migration.maildir import writing
 from sora.migration.safe_files import open_folder
-from tests.support.needs import require
 
 
 class OwnerTests(SynchronousTestCase):
@@ -36,7 +37,7 @@ class OwnerTests(SynchronousTestCase):
         self.patch(os, "geteuid", lambda: 0)
         made = self.write()
         owner = self.path.stat()
-        self.assertEqual(len(made), 7)
+        self.assertEqual(len(made), 8)
         self.assertEqual(self.given, dict.fromkeys(made, (owner.st_uid, owner.st_gid)))
 
     def test_maildir_export_does_not_change_file_owners_when_run_by_a_non_root_user(self) -> None:
@@ -44,12 +45,14 @@ class OwnerTests(SynchronousTestCase):
         self.write()
         self.assertEqual(self.given, {})
 
-    def test_existing_folder_changes_its_owner_only_if_it_is_empty_and_belongs_to_root(self) -> None:
-        require("root")
-        os.chown(self.path, 8, 8)
-        for name in ("cur/private", "new", "tmp"):
-            (self.path / name).mkdir(parents=True)
-        os.chown(self.path / "new", 9, 9)
-        with open_folder(str(self.path)) as root:
-            writing.make_mailbox(root, "")
-        self.assertEqual(self.given, {(self.path / "tmp").stat().st_ino: (8, 8)})
+    def test_folder_that_dovecot_creates_at_the_same_time_is_kept(self) -> None:
+        self.patch(os, "geteuid", lambda: 0)
+        self.patch(os, "fchown", lambda *_: (self.path / ".Work" / "dovecot").mkdir(parents=True, exist_ok=True))
+        self.write()
+        self.assertLessEqual({"dovecot", "cur", "new", "tmp"}, set(os.listdir(self.path / ".Work")))
+        self.assertEqual(os.listdir(self.path / "tmp"), [])
+
+    def test_folder_that_cannot_be_moved_into_place_is_an_error_and_is_removed(self) -> None:
+        with mock.patch("os.rename", side_effect=OSError(errno.ENOSPC, "full")):
+            self.assertEqual(self.assertRaises(OSError, self.write).errno, errno.ENOSPC)
+        self.assertEqual(list(self.path.rglob("*")), [self.path / "tmp"])
