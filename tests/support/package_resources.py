@@ -6,37 +6,41 @@ An idle server costs a hundredth of a processor. Ten of them would waste a minut
 import atexit
 from collections.abc import Callable
 from contextlib import ExitStack
-from typing import Any, Final, TypeVar
-
-from twisted.logger import globalLogPublisher
+from typing import Any, TypeVar
 
 T = TypeVar("T")
 
-_TEST_START: Final = "--> "
-"""Trial logs this before the name of each test. It has no other hook between tests."""
+
+class PackageResources:
+    """The servers of the package whose tests are running."""
+
+    def __init__(self) -> None:
+        self._package = ""
+        self._stack = ExitStack()
+        self._running: dict[object, Any] = {}
+
+    def enter_module(self, module: str) -> None:
+        """End all servers if the module of the next test is in another package."""
+        if (package := module.rpartition(".")[0]) != self._package:
+            self._package = package
+            self._running.clear()
+            self._stack.close()
+
+    def share_in_package(self, start: Callable[[ExitStack], T]) -> Callable[[], T]:
+        """Return a function that calls `start` on first use, and then returns the same result.
+
+        What `start` has put on the stack is closed when a test of another package begins, or the process ends.
+        """
+
+        def get_shared() -> T:
+            if start not in self._running:
+                # The latest exit function runs first, while the temporary folders of earlier ones still exist.
+                atexit.register(self._stack.close)
+                self._running[start] = start(self._stack)
+            return self._running[start]
+
+        return get_shared
 
 
-def share_in_package(start: Callable[[ExitStack], T]) -> Callable[[], T]:
-    """Return a function that calls `start` on first use, and then returns the same result.
-
-    What `start` has put on the stack is closed when a test of another package begins, or the process ends.
-    """
-    package = start.__module__.rpartition(".")[0]
-    stack = ExitStack()
-    running: list[T] = []
-
-    def close_for_other_test(event: dict[str, Any]) -> None:
-        text = event.get("log_text")
-        if isinstance(text, str) and text.startswith(_TEST_START) and not text.startswith(f"{_TEST_START}{package}."):
-            stack.close()
-
-    def get_shared() -> T:
-        if not running:
-            globalLogPublisher.addObserver(close_for_other_test)
-            # The latest exit function runs first, while the temporary folders of earlier ones still exist.
-            atexit.register(stack.close)
-            stack.callback(running.clear)
-            running.append(start(stack))
-        return running[0]
-
-    return get_shared
+_resources = PackageResources()
+enter_module, share_in_package = _resources.enter_module, _resources.share_in_package

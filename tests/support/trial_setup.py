@@ -12,6 +12,7 @@ from twisted.trial._dist.managercommands import TestWrite
 from twisted.trial._dist.workerreporter import WorkerReporter
 
 from tests.support.host_guard import CHECKOUT, install_guard, revoke_programs
+from tests.support.package_resources import enter_module
 
 _get_class_skip = _synctest.SynchronousTestCase.getSkip
 _run_test = _synctest.SynchronousTestCase.run
@@ -51,6 +52,7 @@ def _get_skip(test: _synctest.SynchronousTestCase) -> tuple[bool, str | None]:
 
 
 def _run_without_earlier_programs(test: _synctest.SynchronousTestCase, result: object) -> None:
+    enter_module(type(test).__module__)
     revoke_programs()
     _run_test(test, result)
 

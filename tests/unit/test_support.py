@@ -1,9 +1,11 @@
 """The kit of the tests fails when it should, and hides nothing."""
 
+import io
 import smtplib
 
 from twisted.trial import unittest
 
+from tests.support.package_resources import PackageResources
 from tests.support.smtp_sink import ReceivedMail, SmtpSink
 from tests.support.waiting import WaitTimedOut, poll_until, wait_until
 
@@ -16,6 +18,17 @@ class WaitingTests(unittest.SynchronousTestCase):
         with self.assertRaisesRegex(WaitTimedOut, "for the forward\nthe log"):
             wait_until(bool, "the forward", timeout=-1, details=lambda: "the log")
         self.failureResultOf(poll_until(bool, timeout=-1), WaitTimedOut)
+
+
+class PackageResourceTests(unittest.SynchronousTestCase):
+    def test_server_lasts_for_the_package_of_its_tests_wherever_it_is_defined(self) -> None:
+        resources, servers = PackageResources(), []
+        get_server = resources.share_in_package(lambda stack: stack.enter_context(io.StringIO()))
+        for module in ("tests.clients.test_a", "tests.clients.test_b", "tests.proxy.test_a"):
+            resources.enter_module(module)
+            servers.append(get_server())
+        self.assertIs(servers[0], servers[1])
+        self.assertEqual([server.closed for server in servers], [True, True, False])
 
 
 class SmtpSinkTests(unittest.SynchronousTestCase):
