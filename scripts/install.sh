@@ -34,7 +34,7 @@ printf 'installing into %s, once, a minute or two:' "$venv"
   status=0
   # setuptools warns that a folder with the package's name could hide the package. This checkout has none.
   PYTHONWARNINGS='ignore:Editable installation' \
-    "$venv/bin/python" -m pip install --prefer-binary "$@" --editable ".[$extras]" 2>&1 || status=$?
+    "$venv/bin/python" -m pip install --prefer-binary --no-compile "$@" --editable ".[$extras]" 2>&1 || status=$?
   echo "status $status"
 } | show_progress
 
@@ -42,4 +42,7 @@ printf 'installing into %s, once, a minute or two:' "$venv"
 libraries=$("$venv/bin/python" -c 'import sysconfig; print(sysconfig.get_path("purelib"))')
 pwd -P > "$libraries/sora-checkout.pth"
 # With PYTHONDONTWRITEBYTECODE set, each start would compile the sources and take twice as long.
-"$venv/bin/python" -m compileall -q src twisted
+"$venv/bin/python" -m compileall -q -j0 src twisted
+# pip would compile on one processor, and also the libraries' own tests and Moto's other services.
+# As with pip, a file that does not compile is no error.
+"$venv/bin/python" -m compileall -qq -j0 -x 'site-packages/(.*/tests?/|mypyc?/|moto/(?!s3|core)\w+/)' "$libraries" || true
