@@ -61,7 +61,7 @@ run: $(VENV)/.ready-to-run src/sora/VERSION  ## try the server (STATE=DIR: its s
 cluster: venv  ## try a highly available cell on loopback: etcd, Patroni, SeaweedFS, two nodes, a proxy (PORT=N: the first of 20 ports)
 	@exec $(CONTAINED) $(BIN)/python -m tests.cluster $(if $(PORT),--port '$(PORT)')
 
-.PHONY: compiled test-quick test-long test-pauses
+.PHONY: compiled test-quick test-long test-changed test-pauses test-compatible
 # Compiles once for the many processes of the tests, even if PYTHONDONTWRITEBYTECODE is set.
 compiled: $(VENV)/.ready-to-test src/sora/VERSION
 	@sh scripts/build-optional.sh '$(VENV)'
@@ -75,6 +75,14 @@ test-quick: compiled  ## [50 s] run the tests of the protocols, the formats, the
 
 test-long: compiled  ## [30 min] run the long tests (FOR=, ONLY=)
 	@exec $(TESTS) --long $(CHOSEN)
+
+CHANGED := $(CONTAINED) $(if $(SEED),$(BIN)/python -m tests.pauses $(SEED)) $(RUNNER) --changed='$(BASE)' --may-be-empty $(ARGS)
+test-changed: compiled  ## [minutes] run the short and the long tests of what is not pushed (BASE=COMMIT: of all since then; SEED=1: with pauses)
+	@exec $(CHANGED)
+	@TMPDIR="$${TMPDIR:-/tmp}" exec $(CHANGED) --long
+
+test-compatible: compiled  ## [10 min] compare all operations and commands with the previous release (RELEASE=COMMIT, ARGS=--help)
+	@exec $(CONTAINED) $(BIN)/python -m tests.compatible $(ARGS) $(RELEASE)
 
 test-pauses: compiled  ## [8 min] run `make test` while its processes are paused at random (SEED=1, FOR=, ONLY=)
 	@exec $(CONTAINED) $(BIN)/python -m tests.pauses $(or $(SEED),1) $(RUNNER) $(CHOSEN)

@@ -11,6 +11,8 @@ from typing import Final
 
 import grimp
 
+from tests.changes import find_base, list_changed_files
+
 SOURCE: Final = Path(__file__).resolve().parents[1] / "src"
 _LISTS_OF_NAMES: Final = ("tests.published", "tests.system.test_doors")
 SUITES: Final = {
@@ -58,6 +60,21 @@ class RelatedTestFinder:
             seen |= layer
         return sorted(found)
 
+    def find_affected_tests(self, file: str) -> set[str]:
+        """Return the test modules for a change of any file, whose path is relative to the checkout."""
+        module = ".".join(Path(file).with_suffix("").parts).removesuffix(".__init__")
+        if _is_within(module, "src"):
+            return set(self.find_tests(module.removeprefix("src.")))
+        if not _is_within(module, "tests"):
+            # The manual, the examples and the packages have their tests at the top of `tests/unit`.
+            mirror = f"tests.unit.{module.partition('.')[0]}".replace(".docs", ".docs_generator")
+            return {test for test in self._tests if test.rpartition(".")[0] in ("tests.unit", mirror)}
+        if module in self._imports.modules:
+            return self._tests & {module, *self._imports.find_downstream_modules(module)}
+        # A file with data, such as a dialog, is read by the tests of its package.
+        package = max(name for name in self._imports.modules if _is_within(module, name))
+        return {test for test in self._tests if test.rpartition(".")[0] == package}
+
     def _find_own_tests(self, module: str) -> set[str]:
         folder, _, stem = module.rpartition(".")
         mirror = f"tests.unit{folder.removeprefix('sora')}"
@@ -102,6 +119,13 @@ def find_related_tests(files: Sequence[str]) -> list[str]:
             sys.exit(f"no test is related to {file}")
         tests.update(found)
     return sorted(tests)
+
+
+def find_changed_tests(base_name: str) -> list[str]:
+    """Return the test modules of all files that have changed since a commit, which `find_base` chooses."""
+    finder = RelatedTestFinder()
+    files = list_changed_files(find_base(base_name))
+    return sorted({test for file in files for test in finder.find_affected_tests(file)})
 
 
 if __name__ == "__main__":

@@ -27,13 +27,12 @@ from twisted.trial._dist.distreporter import DistReporter
 from twisted.trial._dist.disttrial import DistTrialRunner, StartedWorkerPool
 from twisted.trial.runner import ErrorHolder, TestLoader, TestSuite
 
-from tests.related import find_related_tests
+from tests.durations import ModuleDurations, parse_part
+from tests.related import find_changed_tests, find_related_tests
 from tests.support.host_guard import install_guard
 from tests.support.long import is_long_test
 from tests.support.report import ProgressReporter
 
-SLOW_PACKAGES: Final = ("tests.faults", "tests.integration", "tests.contract", "tests.dialogs", "tests.property")
-"""Packages that start first, so that all processors are busy until the end."""
 QUICK_PACKAGES: Final = (
     *(f"tests.unit.{name}" for name in ("core", "config", "mime", "protocols", "sieve", "net", "servers.imap")),
     *(f"tests.unit.{name}" for name in ("auth", "mail", "jobs", "storage")),
@@ -115,12 +114,12 @@ def load_tests(name: str) -> list[Any]:
 
 
 def group_tests(tests: list[Any]) -> list[tuple[str, list[Any]]]:
-    """Return the names and tests of the groups that workers take, in the order in which they start."""
+    """Return the names and tests of the groups that workers take, in the order of the tests."""
     is_split = len({type(test).__module__ for test in tests}) < PROCESSORS
     groups: dict[str, list[Any]] = {}
     for test in tests:
         groups.setdefault(qual(type(test)) if is_split else type(test).__module__, []).append(test)
-    return sorted(groups.items(), key=lambda group: _make_sort_key(group[0]))
+    return list(groups.items())
 
 
 def _end_at_signals(reporter: ProgressReporter) -> None:
@@ -145,10 +144,50 @@ def _exit_now(status: int) -> None:
     os._exit(status)
 
 
-def _make_sort_key(module: str) -> tuple[int, str]:
-    """Return a key that sorts modules of `SLOW_PACKAGES` first."""
-    positions = [number for number, package in enumerate(SLOW_PACKAGES) if module.startswith(package)]
-    return (positions or [len(SLOW_PACKAGES)])[0], module
+def parse_options(arguments: list[str]) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="python -m tests.run", description="Run tests on all processors.")
+    parser.add_argument("--temp-directory", required=True, help="the folder for trial's files")
+    parser.add_argument("--jobs", type=int, help="the number of workers")
+    parser.add_argument("--long", action="store_true", help="run the long tests instead of the others")
+    parser.add_argument("--quick", action="store_true", help="run the quick packages")
+    parser.add_argument("--for", action="append", default=[], dest="files", help="run the tests of a source file")
+    parser.add_argument("--changed", metavar="COMMIT", help="run the tests of the change since a commit")
+    parser.add_argument("--except-changed", metavar="COMMIT", help="leave out what --changed runs")
+    parser.add_argument("--except", action="append", default=[], dest="excepted", help="leave out a module")
+    parser.add_argument("--part", type=parse_part, default=(1, 1), metavar="K/N", help="run one of N equal parts")
+    parser.add_argument("--may-be-empty", action="store_true", help="succeed if no test is chosen")
+    parser.add_argument("--no-skips", action="store_true", help="count a skipped test as a failure")
+    parser.add_argument("--slowest", type=int, default=0, metavar="N", help="print the times of the N slowest tests")
+    parser.add_argument("--record", action="store_true", help="write the durations of a whole run to durations.json")
+    parser.add_argument("names", nargs="*", help="packages, modules, classes or tests (all)")
+    return parser.parse_args(arguments)
+
+
+def choose_tests(options: argparse.Namespace, durations: ModuleDurations) -> list[Any]:
+    """Guard the host, and return the tests that the options choose, in the order in which they start."""
+    names = [*options.names, *find_related_tests(options.files), *(QUICK_PACKAGES if options.quick else ())]
+    names = names or ["tests"] if options.changed is None else [*names, *find_changed_tests(options.changed)]
+    excepted = {*options.excepted, *(find_changed_tests(options.except_changed) if options.except_changed else ())}
+    install_guard()
+    if names == ["tests"]:
+        # This takes several seconds on one processor, while the tests are loaded on another.
+        command = [sys.executable, "-c", "from tests.integration.database import server; server()"]
+        subprocess.Popen(command, stderr=subprocess.DEVNULL)
+    gc.disable()
+    named = [test for name in names for test in load_tests(name)]
+    gc.freeze()
+    gc.enable()
+    # A module that cannot be imported is an `ErrorHolder`, which fails in each kind of run.
+    tests = [test for test in named if isinstance(test, ErrorHolder) or is_long_test(test) == options.long]
+    if len(tests) < len(named) and options.changed is None:
+        other_target = "test" if options.long else "test-long"
+        sys.stdout.write(f"{len(named) - len(tests)} more tests run in `make {other_target}`.\n")
+    modules: dict[str, list[Any]] = {}
+    for test in tests:
+        modules.setdefault(type(test).__module__, []).append(test)
+    number, count = options.part
+    part = durations.divide_modules(modules.keys() - excepted, count)[number - 1]
+    return [test for module in part for test in modules[module]]
 
 
 def main(arguments: list[str]) -> int:
@@ -156,35 +195,12 @@ def main(arguments: list[str]) -> int:
     trial_worker.namedObject = find_error_class
     # Trial would print a traceback below the summary for each worker that has crashed or was killed.
     StartedWorkerPool._logger = Logger(observer=lambda _: None)
-    parser = argparse.ArgumentParser(prog="python -m tests.run", description="Run tests on all processors.")
-    parser.add_argument("--temp-directory", required=True, help="the folder for trial's files")
-    parser.add_argument("--jobs", type=int, help="the number of workers")
-    parser.add_argument("--long", action="store_true", help="run the long tests instead of the others")
-    parser.add_argument("--quick", action="store_true", help="run the quick packages")
-    parser.add_argument("--for", action="append", default=[], dest="files", help="run the tests of a source file")
-    parser.add_argument("--no-skips", action="store_true", help="count a skipped test as a failure")
-    parser.add_argument("--slowest", type=int, default=0, metavar="N", help="print the times of the N slowest tests")
-    parser.add_argument("names", nargs="*", help="packages, modules, classes or tests (all)")
-    options = parser.parse_args(arguments)
+    options = parse_options(arguments)
     signal.signal(signal.SIGINT, signal.SIG_DFL)
-    install_guard()
-    names = [*options.names, *find_related_tests(options.files), *(QUICK_PACKAGES if options.quick else ())]
-    if not names:
-        # This takes several seconds on one processor, while the tests are loaded on another.
-        command = [sys.executable, "-c", "from tests.integration.database import server; server()"]
-        subprocess.Popen(command, stderr=subprocess.DEVNULL)
-    gc.disable()
-    named = [test for name in names or ["tests"] for test in load_tests(name)]
-    gc.freeze()
-    gc.enable()
-    # A module that cannot be imported is an `ErrorHolder`, which fails in each kind of run.
-    tests = [test for test in named if isinstance(test, ErrorHolder) or is_long_test(test) == options.long]
-    if len(tests) < len(named):
-        other_target = "test" if options.long else "test-long"
-        sys.stdout.write(f"{len(named) - len(tests)} more tests run in `make {other_target}`.\n")
-    if not tests:
-        sys.stdout.write("No test was run.\n")
-        return 1
+    durations = ModuleDurations("long" if options.long else "short")
+    if not (tests := choose_tests(options, durations)):
+        sys.stdout.write(f"No {'long ' * options.long}test was run.\n")
+        return 0 if options.may_be_empty else 1
     jobs = options.jobs or min(PROCESSORS + (LONG_EXTRA_WORKERS if options.long else EXTRA_WORKERS), WORKERS_MAX)
     reporter = ProgressReporter(sys.stdout, len(tests), may_skip=not options.no_skips, slowest_count=options.slowest)
     runner = ModuleRunner(
@@ -198,7 +214,10 @@ def main(arguments: list[str]) -> int:
     reactor.callWhenRunning(_end_at_signals, reporter)
     # Hypothesis stores its table of Unicode now, while the workers start. Otherwise several of them would compute it.
     reactor.callLater(1, strategies.text().validate)
-    return 0 if runner.run(TestSuite(tests)).wasSuccessful() else 1
+    is_successful = runner.run(TestSuite(tests)).wasSuccessful()
+    if options.record:
+        durations.record_run(reporter.durations)
+    return 0 if is_successful else 1
 
 
 if __name__ == "__main__":

@@ -57,7 +57,7 @@ def _has_dovecot() -> bool:
 
 
 NEEDS: Final = {
-    **{name: Need(name, (name,)) for name in ("curl", "openssl", "zsh", "fish", "docker-compose")},
+    **{name: Need(name, (name,)) for name in ("curl", "git", "openssl", "zsh", "fish", "docker-compose")},
     **{name: Need(name, (name,)) for name in ("fetchmail", "gsasl", "mpop", "neomutt", "sieve-connect", "swaks")},
     **{name: Need(name, (name,)) for name in ("haproxy", "nginx", "postsrsd", "redis-server", "rspamd", "slapd")},
     "cc": Need("gcc libc6-dev", ("cc", "as", "ld")),

@@ -2,6 +2,7 @@
 
 import io
 import os
+import re
 import sys
 import tempfile
 from pathlib import Path
@@ -10,54 +11,91 @@ from types import SimpleNamespace
 from twisted.trial import unittest
 
 from tests.ci import __main__ as ci
+from tests.ci import stages
+from tests.ci.steps import StepFailed, StepRunner
+from tests.support.programs import CHECKOUT
 
 
-class ContinuousIntegrationTests(unittest.SynchronousTestCase):
+class StageTests(unittest.SynchronousTestCase):
+    def setUp(self) -> None:
+        self.output = io.StringIO()
+        self.patch(sys, "stdout", self.output)
+        self.patch(os, "environ", {"TMPDIR": tempfile.gettempdir()})
+        self.patch(stages, "install_on_host", lambda _: None)
+        self.patch(stages, "find_base", lambda name: name or "abc")
+
+    def list_steps(self, *arguments: str, failing_text: str = "no script", has_debian: bool = True) -> list[str]:
+        """Return the system, the user and the script of each step. Steps with a text fail."""
+        steps = []
+
+        def make_debian(root: Path, *_: object, **__: object) -> SimpleNamespace:
+            if not has_debian:
+                raise PermissionError("that needs root")
+            return SimpleNamespace(
+                root=root, make_command=lambda text, user: [root.name, user, text.partition("; ")[2]]
+            )
+
+        def run_step(_: StepRunner, title: str, command: list[str]) -> None:
+            steps.append(" ".join(command).replace("sh -c exec", "host"))
+            if failing_text in steps[-1]:
+                raise StepFailed(title)
+
+        self.patch(stages, "make_minimal_debian", make_debian)
+        self.patch(stages, "CleanDebian", make_debian)
+        self.patch(StepRunner, "run_step", run_step)
+        self.assertEqual(ci.main(list(arguments)), int(failing_text != "no script"))
+        return steps
+
+    def test_all_stages_run_with_the_cheapest_first(self) -> None:
+        targets = re.findall(r"(?m)^(\w+) (?:\w+ )?make (\S+)", "\n".join(self.list_steps()))
+        expected = "host check, shipped test-changed, bare test, shipped test, shipped test-long"
+        self.assertEqual(", ".join(map(" ".join, targets)), expected)
+
+    def test_failed_check_ends_the_run_before_a_debian_is_made(self) -> None:
+        self.assertEqual(self.list_steps(failing_text="make check"), ["host make check"])
+        self.assertIn("The stage `check` failed", self.output.getvalue())
+
+    def test_readme_commands_run_as_an_ordinary_user_without_optional_programs(self) -> None:
+        steps = self.list_steps("bare")
+        self.assertEqual(steps[-2:], [f"bare newcomer {stages.FIRST_MAIL}", "bare newcomer make test"])
+        self.assertNotIn("postfix", " ".join(steps))
+
+    def test_tests_of_the_change_are_left_out_only_if_they_have_passed_in_the_same_run(self) -> None:
+        self.assertIn("--except-changed=main", self.list_steps("--base", "main")[-1])
+        self.assertRegex(self.list_steps("long", "2/4")[-1], "--no-skips .* --part=2/4 '$")
+
+    def test_modules_that_need_the_wheel_run_in_a_step_of_their_own(self) -> None:
+        *_, others, own = self.list_steps("shipped")
+        self.assertEqual(re.findall(r"--except=(\S+)", others), re.findall(r"tests\.[\w.]+", own))
+        self.assertIn("make test test-long", own)
+
+    def test_commands_run_directly_and_leave_nothing_out_if_no_debian_can_be_made(self) -> None:
+        self.assertEqual(self.list_steps("long", has_debian=False), ["host make test-long ARGS='--part=1/1 '"])
+        self.assertIn("No minimal Debian can be made here: that needs root", self.output.getvalue())
+
+    def test_workflow_calls_each_stage_and_each_part(self) -> None:
+        lists = re.findall(r"stage: \[(.*)\]", (CHECKOUT / ".github/workflows/tests.yml").read_text())
+        usual, nightly = ([ci.parse_options(words.split()) for words in text.split(", ")] for text in lists)
+        self.assertEqual({options.stage for options in usual}, set(ci.USUAL_STAGES))
+        self.assertEqual([options.part for options in usual if options.part], [(1, 4), (2, 4), (3, 4), (4, 4)])
+        self.assertLessEqual(set(stages.GUIDE_PACKAGES), {options.stage for options in nightly})
+
+
+class SummaryTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.output = io.StringIO()
         self.patch(sys, "stdout", self.output)
 
-    def list_scripts(self, failing_text: str) -> list[tuple[str, str]]:
-        """Return the users and scripts of the steps on a Debian on which scripts with a text fail."""
-        scripts = []
-
-        def make_command(script: str, user: str) -> list[str]:
-            scripts.append((user, script.partition("; ")[2]))
-            return ["false" if failing_text in script else "true"]
-
-        ci.run_on_debian(ci.StepRunner(), SimpleNamespace(root=Path(self.mktemp()), make_command=make_command))
-        return scripts
-
-    def test_readme_commands_run_as_an_ordinary_user_before_optional_programs_are_installed(self) -> None:
-        scripts = self.list_scripts("no script")
-        self.assertEqual(scripts[2:4], [(ci.USER, ci.FIRST_MAIL), (ci.USER, "make test")])
-        self.assertEqual([number for number, (_, script) in enumerate(scripts) if " postfix " in script], [4])
-        self.assertEqual(scripts[5:], [("root", f"make {name} ARGS=--no-skips") for name in ("test", "test-long")])
-
-    def test_long_tests_do_not_run_after_a_readme_command_has_failed(self) -> None:
-        self.assertEqual(self.list_scripts(ci.FIRST_MAIL)[-1], (ci.USER, "make test"))
-
-    def test_summary_adds_up_all_runs_and_names_the_failed_step(self) -> None:
-        steps = ci.StepRunner()
+    def test_summary_adds_up_all_runs_including_the_failed_one(self) -> None:
+        steps = StepRunner()
         steps.run_step("first", ["echo", "PASSED (skips=2, successes=10)"])
-        steps.run_step("second", ["sh", "-c", "echo 'FAILED (failures=1, errors=2, successes=5)'; exit 1"])
+        with self.assertRaises(StepFailed):
+            steps.run_step("second", ["sh", "-c", "echo 'FAILED (failures=1, errors=2, successes=5)'; exit 1"])
         steps.print_summary()
-        self.assertEqual(
-            self.output.getvalue().splitlines()[-2:], ["This step failed: second", "15 passed, 3 failed, 2 skipped"]
-        )
+        self.assertEqual(self.output.getvalue().splitlines()[-1], "15 passed, 3 failed, 2 skipped")
 
     def test_summary_repeats_the_failed_tests(self) -> None:
-        steps = ci.StepRunner()
+        steps = StepRunner()
         steps.run_step("tests", ["echo", "failed: test_a: TimeoutError"])
         steps.print_summary()
         self.assertEqual(self.output.getvalue().splitlines()[-2], "failed: test_a: TimeoutError")
-
-    def test_commands_run_directly_without_root_and_their_failure_is_the_exit_status(self) -> None:
-        self.patch(os, "geteuid", lambda: 1000)
-        self.patch(os, "environ", {"TMPDIR": tempfile.gettempdir()})
-        self.patch(ci.StepRunner, "run_step", lambda steps, title, _: steps.failed_steps.append(title))
-        self.assertEqual(ci.main(), 1)
-        self.assertIn("No minimal Debian can be made here: that needs root", self.output.getvalue())
-        self.assertRegex(
-            self.output.getvalue(), "not tested.*\n.*make run\n.*make test\n.*make test-long\n.*make check\n"
-        )

@@ -6,13 +6,17 @@ import signal
 import subprocess
 import time
 from functools import cache
+from pathlib import Path
 
 from twisted.trial import unittest
 
-from tests import run
+from tests import changes, run
+from tests.durations import ModuleDurations
 from tests.pauses import ProcessStatus, choose_processes, pause_processes, read_status
 from tests.related import SOURCE, SUITES, RelatedTestFinder, name_module
+from tests.support import programs
 from tests.support.long import is_long_test, long_test
+from tests.support.needs import require
 
 make_finder = cache(RelatedTestFinder)
 
@@ -32,6 +36,18 @@ class RelatedTests(unittest.SynchronousTestCase):
             "tests.contract.test_postgres_store", self.find_tests("storage/postgres/schema/functions/flags.sql")
         )
 
+    def test_changed_tests_dialogs_and_pages_have_the_tests_that_read_them(self) -> None:
+        for file, test in (
+            ("tests/unit/test_aio.py", "tests.unit.test_aio"),
+            ("tests/ci/steps.py", "tests.unit.test_ci"),
+            ("tests/dialogs/imap/general/new.txt", "tests.dialogs.test_imap_dialogs"),
+            ("docs/operate/upgrade.md", "tests.unit.test_documentation"),
+            ("src/sora/mail/delivery/deleted.py", "tests.unit.mail.delivery.test_deliver"),
+        ):
+            found = make_finder().find_affected_tests(file)
+            self.assertIn(test, found)
+            self.assertNotIn("tests.unit.sieve.test_check", found)
+
     def test_path_outside_the_source_is_refused(self) -> None:
         for path in (__file__, str(SOURCE / "sora/missing.py"), str(SOURCE / "sora")):
             self.assertRaises(ValueError, name_module, path)
@@ -40,6 +56,49 @@ class RelatedTests(unittest.SynchronousTestCase):
         places = [SOURCE / part.replace(".", "/") for part in SUITES]
         places += [SOURCE.parent / suite.replace(".", "/") for suites in SUITES.values() for suite in suites]
         self.assertEqual([place for place in places if not (place.is_dir() or place.with_suffix(".py").is_file())], [])
+
+
+class ChangeTests(unittest.SynchronousTestCase):
+    def setUp(self) -> None:
+        require("git")
+        self.folder = Path(self.mktemp()).absolute()
+        self.folder.mkdir()
+        self.patch(changes, "CHECKOUT", self.folder)
+        self.run_script("git init -b main; git config user.name Ann; git config user.email ann@example.org")
+        self.commit_files("first", "second")
+        self.run_script("git branch pushed; git branch --set-upstream-to pushed")
+
+    def run_script(self, script: str) -> None:
+        programs.run("sh", "-ec", script, home=self.folder)
+
+    def commit_files(self, *names: str) -> None:
+        self.run_script("; ".join(f"touch {name}; git add {name}; git commit -m {name}" for name in names))
+
+    def test_change_has_unpushed_commits_and_new_and_deleted_files(self) -> None:
+        self.commit_files("third", "fourth")
+        self.run_script("rm first; touch 'new file'")
+        self.assertEqual(changes.list_changed_files(changes.find_base()), ["first", "fourth", "new file", "third"])
+
+    def test_change_is_the_last_commit_if_everything_is_pushed(self) -> None:
+        self.assertEqual(changes.list_changed_files(changes.find_base()), ["second"])
+
+    def test_unknown_base_is_refused(self) -> None:
+        self.assertRaises(SystemExit, changes.find_base, "mian")
+
+
+class DurationTests(unittest.SynchronousTestCase):
+    def setUp(self) -> None:
+        file = Path(self.mktemp())
+        file.write_text('{"short": {"a.new": 99}}')
+        seconds = {"a.slow.Tests.test_1": 8, "b.slow.Tests.test_1": 6, "b.slow.Tests.test_2": 6, "b.quick.T.test_1": 3}
+        ModuleDurations("short", file).record_run(seconds)
+        self.durations, self.modules = ModuleDurations("short", file), ["a.new", "a.slow", "b.quick", "b.slow"]
+
+    def test_package_with_the_longest_module_starts_first(self) -> None:
+        self.assertEqual(self.durations.order_modules(self.modules), ["b.slow", "b.quick", "a.slow", "a.new"])
+
+    def test_parts_have_each_module_once_and_take_equally_long(self) -> None:
+        self.assertEqual(self.durations.divide_modules(self.modules, 2), [["b.slow"], ["b.quick", "a.slow", "a.new"]])
 
 
 class SelectionTests(unittest.SynchronousTestCase):
@@ -58,7 +117,7 @@ class SelectionTests(unittest.SynchronousTestCase):
 
     def test_single_module_is_divided_among_the_processors_by_classes(self) -> None:
         tests = [self, PauseTests("test_paused_process_continues_afterwards"), self]
-        for processors, sizes in ((1, [3]), (2, [1, 2])):
+        for processors, sizes in ((1, [3]), (2, [2, 1])):
             self.patch(run, "PROCESSORS", processors)
             self.assertEqual([len(group) for _, group in run.group_tests(tests)], sizes)
 

@@ -1,5 +1,6 @@
 """Major version upgrades of the embedded PostgreSQL either carry the data over or change nothing."""
 
+import pwd
 import shutil
 from pathlib import Path
 from typing import Any
@@ -14,6 +15,7 @@ from sora.embedded.postgres import EmbeddedAddress
 from tests.integration.embedded.embedded_states import StateTests, ask, run
 from tests.integration.embedded.embedded_versions import VersionTests
 from tests.support.long import long_test
+from tests.support.needs import require
 
 
 class MoveTests(VersionTests):
@@ -119,6 +121,19 @@ class ProgramsTests(StateTests):
                 program.write_text(f"#!/bin/sh\necho 'postgres (PostgreSQL) {major}.0'\n")
                 program.chmod(0o755)
         return target / "pginstall" / "bin"
+
+    @long_test
+    def test_postgres_binaries_are_copied_if_the_postgres_user_cannot_access_them(self) -> Any:
+        require("root")
+        return run(self._check_copied_binaries())
+
+    async def _check_copied_binaries(self) -> None:
+        closed = self.base / "closed"
+        closed.mkdir(mode=0o700)
+        at = await self.server(binaries=self.package(closed), account="nobody").start()
+        self.assertEqual(ask(at, "SELECT 1"), [(1,)])
+        self.assertEqual((self.state / "postgres").stat().st_uid, pwd.getpwnam("nobody").pw_uid)
+        self.assertEqual(len(list((self.state / "postgres").glob("binaries-*"))), 1)
 
     @long_test
     def test_embedded_postgres_binaries_survive_package_upgrades(self) -> Any:
