@@ -32,6 +32,7 @@ from tests.contract.mail import new_message
 from tests.dialogs.connections import MemoryClient
 from tests.dialogs.script import Account, Dialog, make_numbered_message
 from tests.dialogs.world import MemoryDialogServer
+from tests.support.long import long_test
 from tests.support.prepared_body import prepare_body
 
 ADDRESS: Final = "anna@example.org"
@@ -167,6 +168,7 @@ class CallTests(unittest.SynchronousTestCase):
         self.world.clock.advance(BATCH_DELAY)
         self.assert_within_budget("a phone's return", self.count_calls_per_item(connect, 2, 6))
 
+    @long_test
     def test_imap_login_and_logout_make_a_limited_number_of_python_function_calls(self) -> None:
         known = LoginAccountCache(
             self.world.store.accounts, clock=self.world.clock.seconds, is_feed_current=lambda: True
@@ -199,9 +201,11 @@ class CallTests(unittest.SynchronousTestCase):
         self.assertTrue(lines[-1].startswith(b"c OK"), lines[-1])
         self.assertRegex(lines[-2], answer)
 
+    @long_test
     def test_imap_fetch_of_flags_does_not_call_a_python_function_for_each_message(self) -> None:
         self.check_calls_per_message("a row of UID and FLAGS", b"FETCH 1:$n (UID FLAGS)", rb"FETCH \(UID 1000 FLAGS")
 
+    @long_test
     def test_imap_fetch_of_modseqs_meets_its_performance_budget_per_message(self) -> None:
         self.check_calls_per_message(
             "a row of UID, FLAGS and MODSEQ", b"FETCH 1:$n (UID FLAGS MODSEQ)", rb"FETCH \(UID 1000 .*MODSEQ"
@@ -214,6 +218,7 @@ class CallTests(unittest.SynchronousTestCase):
             rb"FETCH \(UID 1000 FLAGS .* BODYSTRUCTURE",
         )
 
+    @long_test
     def test_imap_fetch_of_cached_bodies_meets_its_performance_budget_per_message(self) -> None:
         client, counts = self.connect_with_full_mailbox(), (200, limits.IMAP_FETCH_PAGE)
         messages, reader = self.world.store.messages, self.world.reader
@@ -243,6 +248,7 @@ class CallTests(unittest.SynchronousTestCase):
             "a message found by its flags", b"UID SEARCH 1:$n UNSEEN", rb"SEARCH 1 2 3 .* 1000"
         )
 
+    @long_test
     def test_imap_store_does_not_make_too_many_python_function_calls_per_message(self) -> None:
         self.check_calls_per_message(
             "a message whose flags are changed", b"STORE 1:$n FLAGS (\\Flagged)", rb"1000 FETCH \(FLAGS"

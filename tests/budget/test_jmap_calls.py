@@ -14,6 +14,7 @@ from tests.support.long import long_test
 class JmapBudgetTests(JmapBudgetTestCase):
     """Budgets of round trips for requests."""
 
+    @long_test
     async def test_jmap_reads_of_cached_mailboxes_and_emails_need_no_database_query(self) -> None:
         page = (
             ("Email/query", {"limit": 50}),
@@ -42,6 +43,7 @@ class JmapBudgetTests(JmapBudgetTestCase):
             cost, _ = await self.call((name, given))
             self.assertEqual((name, cost), (name, 0))
 
+    @long_test
     async def test_jmap_needs_at_most_three_database_queries_to_flag_or_move_500_emails(self) -> None:
         for _ in range(3):
             _, [mailboxes, query] = await self.call(("Mailbox/get", {}), ("Email/query", {"limit": 500}))
@@ -57,6 +59,7 @@ class JmapBudgetTests(JmapBudgetTestCase):
         # After the move, the new flags and ids in the target are read.
         self.assertEqual((flags, moves), (1, 3))
 
+    @long_test
     async def test_jmap_submission_queues_the_mail_and_moves_the_draft_in_one_sql_statement(self) -> None:
         _, [mailboxes, identities] = await self.call(("Mailbox/get", {}), ("Identity/get", {}))
         boxes = {one["name"]: one["id"] for one in mailboxes["list"]}
@@ -81,6 +84,7 @@ class JmapBudgetTests(JmapBudgetTestCase):
         # States, identities and the header are read before it; the changes and the moved message after it.
         self.assertEqual((len(changes), cost), (1, 7))
 
+    @long_test
     async def test_jmap_methods_for_blobs_and_account_settings_need_few_database_queries(self) -> None:
         for _ in range(2):
             _, [query] = await self.call(("Email/query", {"limit": 20}))
@@ -108,6 +112,7 @@ class SharedJmapBudgetTests(JmapBudgetTestCase):
 
     sharing = SharedMailboxesSection()
 
+    @long_test
     async def test_jmap_needs_no_database_query_to_read_a_shared_account_again(self) -> None:
         owner = await self.store.accounts.create("bert@example.org", None, [NewMailbox("INBOX"), NewMailbox("Work")])
         work = await self.store.mailboxes.find(owner, "Work")

@@ -126,6 +126,7 @@ class IdleTests(unittest.SynchronousTestCase):
 
 
 class TransportTests(unittest.SynchronousTestCase):
+    @long_test
     def test_lean_transport_uses_little_memory_per_connection(self) -> None:
         pairs = [socket.socketpair() for _ in range(SESSIONS)]
         for pair in pairs:

@@ -228,6 +228,7 @@ class QueueTests(DatabaseTests):
         server().drop_recycled()
         await super()._set_up()
 
+    @long_test
     async def test_upload_job_reads_few_rows_from_a_long_queue(self) -> None:
         self.sql(BURST)
         self.sql("DELETE FROM staged_bodies WHERE body_id < 1000")

@@ -144,6 +144,7 @@ class RowsReadTests(DatabaseTests):
         self.sql(UNRECORDED_CHANGE, (2,))
         self.assertEqual((self.read_modseq() - since, await self.read_changed_uids(since)), (SLOTS, [2]))
 
+    @long_test
     async def test_database_returns_all_flag_changes_even_after_the_change_log_overflows(self) -> None:
         uids = list(range(1, MESSAGES, 10))
         for uid in uids:

@@ -39,6 +39,7 @@ class SharingTests(BudgetTests):
         work = (await self.store.mailboxes.find(self.world.ids[OWNER], "Work")).id
         await self.store.grants.change_rights(work, USER, RightsEdit.REPLACE, ALL_RIGHTS, negative=False)
 
+    @long_test
     async def test_imap_commands_on_the_users_own_mailboxes_make_no_extra_query_for_acl_rights(self) -> None:
         client = await self.signed_in()
         await self.assert_round_trips(
@@ -55,6 +56,7 @@ class SharingTests(BudgetTests):
             ],
         )
 
+    @long_test
     async def test_imap_commands_on_a_shared_mailbox_take_one_extra_database_query(self) -> None:
         client = await self.signed_in()
         await self.assert_round_trips(
@@ -71,6 +73,7 @@ class SharingTests(BudgetTests):
         )
 
     # Covers P7 of docs/develop/test-cases.md.
+    @long_test
     async def test_forbidden_and_missing_mailboxes_cost_the_same_number_of_database_queries(self) -> None:
         await self.store.mailboxes.create(self.world.ids[OWNER], NewMailbox("Secret"))
         client = await self.signed_in("SELECT INBOX")
@@ -122,6 +125,7 @@ class OwnSeenTests(SharingTests):
 class QuotaTests(CountedTests):
     """The same number of round trips with a quota as without."""
 
+    @long_test
     async def test_quota_check_adds_no_database_query_to_append_and_copy(self) -> None:
         await self.store.quotas.set_limits(
             self.world.ids[USER], QuotaLimits(messages=1_000_000, storage=2**40, mailboxes=100)

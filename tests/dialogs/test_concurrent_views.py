@@ -7,6 +7,7 @@ from sora.aio import gather
 from tests.dialogs.tracking_sessions import Sessions, TrackingClient
 from tests.dialogs.world import TcpDialogServer
 from tests.integration.database import DatabaseTests
+from tests.support.long import long_test
 
 STEPS = 40
 
@@ -30,6 +31,7 @@ class ConcurrentViewTests(DatabaseTests):
     timeout = 120
 
     # Covers V1 of docs/develop/test-cases.md.
+    @long_test
     async def test_concurrent_imap_sessions_converge_on_the_database_state(self) -> None:
         sessions = ConcurrentSessions(seed=7)
         world = TcpDialogServer(self.store, sessions.dialog(), reactor)

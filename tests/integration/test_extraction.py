@@ -81,6 +81,7 @@ class ExtractionTests(unittest.TestCase):
         raw = attach_files(a=make_open_document("<t:p>mooring</t:p><!-- "))
         self.assertEqual(await read_files(raw), (["damaged"], [2]))
 
+    @long_test
     async def test_skipped_files_are_counted_and_cost_no_other_its_text(self) -> None:
         raw = attach_files(
             a=b"%PDF-1.4 torn",
@@ -227,6 +228,7 @@ class ExtractionTests(unittest.TestCase):
         self.assertRegex(second, r"\Ac+…: …(far )+<mark>fee</mark> on")
         self.assertLessEqual(len(preview.encode()), 255)
 
+    @long_test
     async def test_names_and_documents_in_a_zip_file_are_read_also_in_a_nested_one(self) -> None:
         raw = attach_files(
             a=make_zip({"Mooring/photo.png": b"\x89PNG\0"}),

@@ -3,9 +3,11 @@
 import imaplib
 
 from tests.integration.serving import ANNA, HOST, PASSWORD, TIMEOUT, ServiceTests, in_thread
+from tests.support.long import long_test
 
 
 class ThreadIdTests(ServiceTests):
+    @long_test
     async def test_fetch_returns_the_new_thread_id_of_a_message_that_was_fetched_before(self) -> None:
         _, server = await self.serve("")
 

@@ -46,6 +46,7 @@ class AdminTests(AdminCase):
         with self.assertRaises(AuthenticationFailed):
             await signing.sign_in(USER, "newpass", **how)
 
+    @long_test
     async def test_admin_command_delivers_a_message_from_a_file(self) -> None:
         await self.admin("accounts", "create", "--email", USER, "--password", "pass")
         file = self.folder / "message.eml"
@@ -106,6 +107,7 @@ class AdminTests(AdminCase):
         )
         self.assertEqual(self.sql("SELECT body_id FROM staged_bodies"), [(bodies[2],)])
 
+    @long_test
     async def test_admin_command_refuses_to_downgrade_the_database_schema(self) -> None:
         version = json.loads(await self.admin("migrate", "version", "--json"))["version"]
         await self.admin("migrate", "force", str(version))

@@ -152,6 +152,7 @@ class ApiTests(ServiceTests):
         for at in (traced["at"], event["at"]):
             self.assertLess(abs(datetime.now(UTC) - datetime.fromisoformat(at)), timedelta(minutes=5))
 
+    @long_test
     async def test_admin_api_reports_cache_statistics_and_can_empty_the_cache(self) -> None:
         answers, place = await self.serve_api()
         await in_thread(answers.deliver, message("cached"))

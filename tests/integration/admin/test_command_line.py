@@ -98,6 +98,7 @@ class CommandLineTests(ServiceTests):
         _, err = await self.run_line("./sora-admin accounts list -c config.toml", code=1, SORA_API_KEY="a key")
         self.assertIn("the key is unknown or has expired", err)
 
+    @long_test
     async def test_ctrl_c_ends_a_blocked_admin_command_with_status_130(self) -> None:
         self.config.write_text(self.text())
         place = {

@@ -17,6 +17,7 @@ from sora.storage.disk.object_store import DirectoryObjectStore
 from tests.integration.admin.admin_case import USER, AdminCase
 from tests.integration.admin.dovecot_maildir import mail
 from tests.integration.admin.maildir_case import OpenStores
+from tests.support.long import long_test
 
 FROM = b"From ann@example.com Mon Jan  1 10:00:00 2024\r\n"
 
@@ -94,6 +95,7 @@ class FilesTests(AdminCase):
         self.assertEqual((await self.run_import()).messages, 1)
         self.assertNotIn("Clients", (await self.store.mailboxes.read_listing(self.account)).subscriptions)
 
+    @long_test
     async def test_mbox_import_stores_mail_in_the_mailbox_given_on_the_command_line(self) -> None:
         file = self.mail / "old.mbox"
         file.write_bytes(FROM + mail("One"))

@@ -522,6 +522,7 @@ class BadInputTests(MaildirCase):
         await self.run_import()
         self.assertEqual((await self.row()).messages, 3)
 
+    @long_test
     async def test_maildir_import_refuses_a_path_that_is_not_a_maildir(self) -> None:
         for path, reason in ((self.folder / "none", "it is not there"), (self.folder, "is .*/Maildir the one")):
             report = await self.run_import(path=path)

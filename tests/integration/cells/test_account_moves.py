@@ -28,6 +28,7 @@ from tests.support.long import long_test
 
 
 class AccountMoveTests(MoveTestCase):
+    @long_test
     async def test_moving_an_account_to_another_cell_and_back_preserves_all_its_database_rows(self) -> None:
         await self.furnish_account()
         rows = self.read_rows("one")
@@ -252,6 +253,7 @@ class InterruptedMoveTests(MoveTestCase):
         await self.assert_served_by("two")
         self.assertEqual(await self.read_uids(), [1, 2])
 
+    @long_test
     async def test_account_stays_usable_after_its_move_fails_on_a_missing_message_body(self) -> None:
         await self.fill(1)
         await (await self.cells.open_cell("one")).objects.put("another", b"shows that the disk is mounted")

@@ -41,6 +41,7 @@ REMEDY = ": if both have it, take it from one of the accounts"
 
 
 class AccountLocationTests(LookupCase):
+    @long_test
     async def test_any_cell_locates_an_account_after_a_move_a_rename_and_a_deletion(self) -> None:
         id = await self.read_id()
         self.assertEqual(await self.two.accounts.locate_address(ADDRESS), AccountLocation(id, ADDRESS, "one"))
@@ -233,6 +234,7 @@ class RestoredCopyTests(LookupCase):
         self.assertEqual(self.list_marks("one"), [("left", True)])
         await self.assert_free(self.one)
 
+    @long_test
     async def test_restored_alias_that_another_cell_has_now_takes_no_mail(self) -> None:
         await self.two.accounts.create("ben@b.example", HASH, FIRST, aliases=[NEW])
         self.sql("one", f"INSERT INTO addresses VALUES ('{NEW}', {self.account}, false)")  # noqa: S608

@@ -47,6 +47,7 @@ class DirectoryTests(CellTests):
 class CellRegistrationTests(DirectoryTests):
     adds_cells = False
 
+    @long_test
     @returns_deferred
     async def test_adding_a_second_cell_is_refused_if_its_database_already_has_accounts(self) -> None:
         for cell, address in (("one", "ann@a.example"), ("two", "ben@b.example")):
@@ -133,6 +134,7 @@ class CellPlacementTests(DirectoryTests):
         with self.assertRaisesRegex(AccountExists, "in the cell two"):
             await one.set_status(ann, AccountStatus.ACTIVE)
 
+    @long_test
     @returns_deferred
     async def test_recipient_lookup_recognizes_an_address_that_belongs_to_another_cell(self) -> None:
         await self.create("one", "ann@a.example", "*@c.example")
@@ -151,6 +153,7 @@ class CellPlacementTests(DirectoryTests):
         with self.assertRaises(AccountMoved):
             await one.find_login_account("nobody@a.example")
 
+    @long_test
     @returns_deferred
     async def test_addresses_are_routed_from_the_cache_while_the_cell_directory_is_down(self) -> None:
         await self.create("one", "ann@a.example")

@@ -36,6 +36,7 @@ class OrganisationMoveTests(RestoredCellCase):
         for name, store in (("one", self.one), ("two", self.two)):
             self.assertEqual(await find_wrong_routes(name, store.database, self.cells.directory), {})
 
+    @long_test
     async def test_domains_and_terms_move_there_and_back_by_any_name(self) -> None:
         organisation = await self.make_organisation()
         await self.assert_fails(Impossible, self.move("two", KIM), "move its whole organisation")

@@ -82,6 +82,7 @@ class UnreviewedCellTests(RestoredCellCase):
         await self.set_back("two")
         await self.assert_open()
 
+    @long_test
     async def test_only_the_cell_itself_can_do_without_its_journal(self) -> None:
         await self.start_node(has_journal=False)
         await self.restart_postgresql()

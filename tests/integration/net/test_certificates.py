@@ -221,6 +221,7 @@ class CertificatesTests(unittest.TestCase):
         await self.node().order_due_certificates()
         self.assertEqual(self.authority.given, [NAME, NAME])
 
+    @long_test
     async def test_retry_delay_after_a_failed_acme_challenge_grows_and_survives_a_restart(self) -> None:
         self.authority.port = 1
         await self.node().order_due_certificates()

@@ -152,6 +152,7 @@ class FilterTests(ServiceTests):
 
     reuses_connections = True
 
+    @long_test
     async def test_imap_capabilities_can_be_hidden_by_ja4_fingerprint_or_client_name(self) -> None:
         _, answers = await self.serve(BY_TLS)
 

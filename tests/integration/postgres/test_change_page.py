@@ -20,6 +20,7 @@ from sora.storage.postgres.connection.change_page import ChangePage
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import new_message
 from tests.integration.database import DatabaseTests
+from tests.support.long import long_test
 from tests.support.notices import wait_for_notices
 
 ADDRESS = "anna@example.org"
@@ -231,6 +232,7 @@ class CachedReadTests(DatabaseTests):
         await self.wait_until_cached(resolve)
         self.assertIsNone(accounts.find_cached_recipient(awaited))
 
+    @long_test
     async def test_query_cache_is_invalidated_when_the_change_feed_loses_its_connection(self) -> None:
         await self.wait_until_cached(self.changes)
         back: Deferred[None] = Deferred()

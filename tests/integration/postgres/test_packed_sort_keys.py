@@ -61,6 +61,7 @@ class PackedSortKeyTests(DatabaseTests):
             pass
         return int(self.sql("SELECT count(*) FROM packed_sort_keys")[0][0])
 
+    @long_test
     async def test_sort_keys_are_read_back_unchanged_after_they_are_packed_into_pages(self) -> None:
         self.assertIsNone(await self.store.messages.find_unpacked_page(messages_min=COUNT + 1))
         for mailboxes, expected in (((), None), ((self.inbox,), (self.inbox, 0))):
@@ -90,6 +91,7 @@ class PackedSortKeyTests(DatabaseTests):
         self.assertEqual(self.sql("SELECT count(display_to) FROM packed_sort_keys"), [(2,)])
         self.assertEqual(await self.read(), before)
 
+    @long_test
     async def test_packing_sort_keys_succeeds_even_if_a_uid_range_has_no_messages(self) -> None:
         self.sql(f"DELETE FROM messages WHERE uid <= {UIDS_IN_PAGE}")  # noqa: S608  a constant
         before = await self.read()

@@ -14,6 +14,7 @@ from sora.storage.postgres.connection.binary import (
     make_text_array,
 )
 from tests.integration.database import DatabaseTests
+from tests.support.long import long_test
 
 ECHO = BinaryStatement(
     "SELECT u.n::text, encode(u.o, 'hex'), u.t, u.o IS NULL FROM unnest(%(octets)s::bytea[], %(texts)s::text[])"
@@ -87,6 +88,7 @@ class BinaryTests(DatabaseTests):
         text, binary = await self.fetch_as_text_and_binary(COUNT, octets=make_octet_array([]))
         self.assertEqual((text, binary), ([("0", "0")], [("0", "0")]))
 
+    @long_test
     async def test_sql_parameter_larger_than_the_socket_buffer_is_sent_completely(self) -> None:
         text, binary = await self.fetch_as_text_and_binary(COUNT, octets=make_octet_array([b"x" * 1_000_000] * 8))
         self.assertEqual((text, binary), ([("8", "8000000")], [("8", "8000000")]))

@@ -96,6 +96,7 @@ class MigrateTests(unittest.TestCase):
         self.assertEqual(await migrate.migrate_database(self.settings, reactor), [])
         self.assertEqual([row[0] for row in self.sql("SELECT version FROM schema_version ORDER BY 1")], ALL)
 
+    @long_test
     async def test_schema_migration_succeeds_on_a_read_only_database_that_is_up_to_date(self) -> None:
         await migrate.migrate_database(self.settings, reactor)
         self.sql(f"ALTER DATABASE {self.settings.name} SET default_transaction_read_only = on")
@@ -160,6 +161,7 @@ class MigrateTests(unittest.TestCase):
             await self.run_with([*STEPS, SchemaDelta(3, 2, "SELECT 1")])
         self.assertEqual(self.sql("SELECT version FROM schema_version"), [(1,)])
 
+    @long_test
     async def test_previous_release_is_shut_out_when_its_last_server_has_stopped(self) -> None:
         feed = self.connect_server("/* knows teams */")
         # Release 1.0 has schema 103, and 1.1 has 113.

@@ -12,6 +12,7 @@ from sora.storage.postgres.mail.message_columns import FEW_MESSAGES_MAX
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import new_message
 from tests.integration.database import DatabaseTests, server
+from tests.support.long import long_test
 
 COUNT = 2_000
 STORE = (
@@ -118,6 +119,7 @@ class KeptPlanTests(DatabaseTests):
             "INSERT INTO mailboxes (id, account_id, name) SELECT id, id, 'INBOX' FROM accounts; ANALYZE"
         )
 
+    @long_test
     async def test_frequent_sql_lookups_reuse_their_query_plans(self) -> None:
         self.create_many_accounts()
         for number in range(1, 21):
@@ -127,6 +129,7 @@ class KeptPlanTests(DatabaseTests):
             await self.store.mailboxes.read_changes(MailboxId(number), ModSeq(1))
         self.assertEqual(await self.read_plan_counts(), [(15, 5)] * 3)
 
+    @long_test
     async def test_postgresql_reuses_the_query_plan_when_several_addresses_are_looked_up_at_once(self) -> None:
         self.create_many_accounts()
         for number in range(1, 21):
@@ -136,6 +139,7 @@ class KeptPlanTests(DatabaseTests):
             self.assertEqual(set(await self.store.accounts.find_recipients([*known, "x@example.org"])), set(known))
         self.assertEqual(await self.read_plan_counts(), [(15, 5)] * 2)
 
+    @long_test
     async def test_postgresql_reuses_query_plans_for_repeated_fetches_of_single_messages(self) -> None:
         self.create_many_accounts()
         messages, small, large = self.store.messages, MailboxId(1), MailboxId(2)

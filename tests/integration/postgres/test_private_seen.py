@@ -86,6 +86,7 @@ class PrivateSeenTests(DatabaseTests):
             rows.append(int(count))
         return rows
 
+    @long_test
     async def test_garbage_collection_removes_the_seen_flags_of_a_deleted_user_in_batches(self) -> None:
         for reader in self.readers:
             await self.change_flags(tuple(range(1, 21)), SEEN, FlagChangeMode.ADD, reader)

@@ -30,6 +30,7 @@ class AnswerTests(TextPackCase):
         self.empty_caches()
         await self.assert_same_answers(expected)
 
+    @long_test
     async def test_mail_stays_searchable_after_its_text_moves_from_postgresql_to_a_text_pack(self) -> None:
         await self.add(self.inbox, MAIL, packed=False)
         expected = await self.read_everything(self.inbox)

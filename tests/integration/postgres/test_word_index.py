@@ -84,6 +84,7 @@ class WordIndexTests(TextPackCase):
             self.assertEqual(found.matching, expected, text)
             self.assertLessEqual(found.undecided, {4}, text)
 
+    @long_test
     async def test_index_answers_as_the_texts_do_and_needs_them_only_for_substrings_of_several_words(self) -> None:
         await self.assert_found(self.open_search(), FOUND)
         await self.build_indexes()
@@ -91,6 +92,7 @@ class WordIndexTests(TextPackCase):
         self.patch(self.reader, "read_sections", lambda *_, **__: fail(AssertionError("the texts are read")))
         await self.assert_found(self.open_search(), {case: uids for case, uids in FOUND.items() if case[1].isalnum()})
 
+    @long_test
     async def test_two_packs_with_the_same_content_are_both_searched(self) -> None:
         await self.assert_found(self.open_search(), {(SearchField.TEXT, "annual"): {1, 2}})
         await self.build_indexes()
@@ -105,6 +107,7 @@ class WordIndexTests(TextPackCase):
         step = make_reader_criterion(SearchField.TEXT, "annual")
         self.assertEqual(await self.match_step(self.open_search(), step, [1, 2]), {step: StepMatches({1, 2})})
 
+    @long_test
     async def test_node_without_a_local_cache_searches_the_texts(self) -> None:
         self.patch(self.reader, "cache", None)
         await self.assert_found(self.open_search(), FOUND)
@@ -155,18 +158,21 @@ class WordIndexTests(TextPackCase):
             self.assertEqual(found, expected)
             await self.build_indexes()
 
+    @long_test
     async def test_places_of_earlier_searches_serve_searches_in_other_messages(self) -> None:
         search, step = self.open_search(), make_word_criterion(SearchField.BODY, ["word"], WordMatch.LOOSE)
         for uids in (range(5, 9), range(5, 20), range(100, 103), range(5, 305), range(7, 305), range(7, 305)):
             found = (await self.match_step(search, step, uids))[step]
             self.assertEqual((found.matching & set(uids), found.undecided), (set(uids), set()), uids)
 
+    @long_test
     async def test_messages_of_an_unreadable_pack_are_not_reported_as_searched(self) -> None:
         self.empty_caches()
         self.stop_object_store()
         step = make_reader_criterion(SearchField.TEXT, "annual")
         self.assertEqual(await self.match_step(self.open_search(), step, [1, 2]), {})
 
+    @long_test
     async def test_message_that_waits_for_a_pack_is_undecided(self) -> None:
         await self.add(self.inbox, make_numbered_mail(2, 900), packed=True)
         step = make_reader_criterion(SearchField.TEXT, "annual")

@@ -9,6 +9,7 @@ from tests.support.long import long_test
 
 
 class MissedEndingTests(ServiceTests):
+    @long_test
     async def test_delayed_kick_closes_only_connections_that_were_open_when_the_kick_was_issued(self) -> None:
         node, running = await self.serve()
         assert isinstance(node.roles.servers, MailListeners)

@@ -89,12 +89,14 @@ class DeliveryTests(ServiceTests):
         await in_thread(answers.deliver, message("news"))
         self.assertEqual(await in_thread(idler.next_exists), 1)
 
+    @long_test
     async def test_duplicate_delivery_is_stored_once(self) -> None:
         _, answers = await self.serve()
         for data in (message("again"), message("again"), message("another")):
             self.assertEqual(await in_thread(answers.deliver, data), {})
         self.assertEqual(await in_thread(answers.inbox), [message("again"), message("another")])
 
+    @long_test
     async def test_repeated_delivery_is_stored_twice_if_the_deduplication_window_is_zero(self) -> None:
         text = self.text().replace("[servers.lmtp]", '[servers.lmtp]\nduplicate_window = "0"')
         _, answers = await self.start(text)
@@ -179,6 +181,7 @@ class BodyTests(ServiceTests):
             for word in (b"Subject", b"anna", b"INBOX"):
                 self.assertNotIn(word, path.read_bytes())
 
+    @long_test
     async def test_body_of_a_message_to_many_recipients_in_one_domain_is_stored_once(self) -> None:
         others = [f"user{number}@example.org" for number in range(5)]
         for address in others:
@@ -249,6 +252,7 @@ class LifecycleTests(ServiceTests):
         await self.wait_for_uploads()
         self.assertEqual(await in_thread(first.inbox), await in_thread(second.inbox))
 
+    @long_test
     async def test_startup_error_names_the_port_that_is_already_in_use(self) -> None:
         _, answers = await self.serve()
         text = self.text().replace(f'"{HOST}:0"', f'"{HOST}:{answers.ports["imap"]}"', 1)
@@ -304,6 +308,7 @@ class LifecycleTests(ServiceTests):
 class NotificationTests(ServiceTests):
     """Notifications between the connections of one server."""
 
+    @long_test
     async def test_flag_change_is_pushed_to_another_client(self) -> None:
         _, answers = await self.serve()
         await in_thread(answers.deliver, message("shared"))

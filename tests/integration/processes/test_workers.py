@@ -171,6 +171,7 @@ class SharedServerTests(WorkerTests):
             other.noop()
             self.assertIn(b"Seen" if number % 2 else b"FLAGS", other.response("FETCH")[1][0], number)
 
+    @long_test
     def test_imap_fetch_and_search_see_a_flag_change_made_through_another_worker(self) -> None:
         one, other = self.client_in(self.process, "0"), self.client_in(self.process, "1")
         one.append("INBOX", "", "", b"Subject: news\r\n\r\n")

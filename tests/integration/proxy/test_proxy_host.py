@@ -133,6 +133,7 @@ class ProxyHostTests(ProxyTests):
         answers = [(await self.sign_in(port, f"user{number}@example.org"))[1][:4] for number in range(16)]
         self.assertEqual((answers.count(b"a NO"), answers.count(b"a OK")), (2, 14))
 
+    @long_test
     async def test_backend_filters_by_the_tls_fingerprint_of_each_client_of_the_proxy(self) -> None:
         node = await self.backend('[[server.client_filters]]\nja4_fingerprint = "^t13.*"\ndisable_caps = ["IDLE"]\n')
         settings = "tls_use_starttls = true\nremote_tls = true\nremote_tls_verify = false"

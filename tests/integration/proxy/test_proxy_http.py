@@ -92,6 +92,7 @@ class HttpProxyTests(ProxyTests):
         self.assertTrue(answer.startswith(b"HTTP/1.1 101 "), answer)
         self.assertEqual(told, ["Response", "StateChange"])
 
+    @long_test
     async def test_webmail_page_and_login_work_through_the_http_proxy(self) -> None:
         backend = await self.backend(TABLE + "\nwebmail = true")
         _, port = await self.proxy("user_api_proxy", backend.ports["http_user_api"])

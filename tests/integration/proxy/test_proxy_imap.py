@@ -110,6 +110,7 @@ class ImapProxyTests(ProxyTests):
         self.assertLess(sent, 50_000_000)
 
     # Covers P2 of docs/develop/test-cases.md.
+    @long_test
     async def test_imap_proxy_answers_unavailable_if_the_backend_dies_during_login(self) -> None:
         dying, _ = self.start_scripted_server(GREETING, {**WELCOME, b"LOGIN": hang_up})
         sora, port = await self.proxy("imap_proxy", dying, settings='remote_balance = "turns"')
@@ -154,6 +155,7 @@ class ImapProxyTests(ProxyTests):
             await self.wait_until_disconnected(sora)
 
     # Covers U6 of docs/develop/test-cases.md.
+    @long_test
     async def test_connection_counts_of_the_imap_proxy_return_to_zero_after_failed_logins(self) -> None:
         backend = await self.backend()
         sora, port = await self.proxy("imap_proxy", backend.ports["imap"], settings="max_connections_per_user = 1")
@@ -177,6 +179,7 @@ class ImapProxyTests(ProxyTests):
         await self.wait_until_disconnected(sora)
 
     # Covers A8 of docs/develop/test-cases.md.
+    @long_test
     async def test_network_restriction_of_a_password_applies_to_the_real_client_behind_a_proxy(self) -> None:
         """A password that is restricted to a network or protocol is checked against the real client."""
         backend = await self.backend()
@@ -244,6 +247,7 @@ class ImapProxyTests(ProxyTests):
             self.assertFalse([line for line in heard if b"AUTHENTICATE" in line or b"LOGIN" in line], what)
 
     # Covers T2 of docs/develop/test-cases.md.
+    @long_test
     async def test_imap_proxy_verifies_the_certificate_of_the_backend(self) -> None:
         backend = await self.backend()
         certificate = self.state / "backend" / "tls" / "tls-cert.pem"

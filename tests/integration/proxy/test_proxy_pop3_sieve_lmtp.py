@@ -227,6 +227,7 @@ class LmtpProxyTests(ProxyTests):
         dying_answers = await in_thread(talk)
         self.assertTrue(dying_answers[0].startswith(b"451 4.4.2 "), dying_answers)
 
+    @long_test
     async def test_lmtp_proxy_forwards_bdat_chunks_unchanged(self) -> None:
         backend = await self.backend()
         _, port = await self.proxy("lmtp_proxy", backend.ports["lmtp"])
@@ -273,6 +274,7 @@ class LmtpProxyTests(ProxyTests):
         )
         self.assertEqual((await in_thread(talk, port))[0], b"555")
 
+    @long_test
     async def test_lmtp_proxy_delivers_nothing_if_the_client_disconnects_during_data(self) -> None:
         backend = await self.backend()
         sora, port = await self.proxy("lmtp_proxy", backend.ports["lmtp"])

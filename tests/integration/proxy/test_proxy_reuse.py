@@ -8,6 +8,7 @@ from tests.integration.proxy.conversations import GREETING, POP3, WELCOME, signe
 from tests.integration.proxy.proxying import ProxyTests, ScriptedServer
 from tests.integration.serving import ANNA, PASSWORD, in_thread, message
 from tests.support.blocking_clients import RawClient
+from tests.support.long import long_test
 
 
 def answer_logout(server: ScriptedServer, tag: bytes) -> None:
@@ -101,6 +102,7 @@ class ReuseTests(ProxyTests):
             client.close()
             self.assertEqual(len(set(served)), expected, answer)
 
+    @long_test
     async def test_client_cannot_spoof_its_ip_address_through_the_imap_proxy(self) -> None:
         backend = await self.backend()
         _, port = await self.proxy("imap_proxy", backend.ports["imap"])
@@ -110,6 +112,7 @@ class ReuseTests(ProxyTests):
         await in_thread(client.ask, b'c ID ("x-originating-ip" "192.0.2.9")')
         self.assertEqual([served.peer for served in backend.sora.roles.servers.imap[0].connections], ["127.0.0.1"])
 
+    @long_test
     async def test_closed_proxy_session_no_longer_counts_towards_the_connection_limit_of_the_user(self) -> None:
         backend = await self.backend()
         sora, port = await self.proxy("imap_proxy", backend.ports["imap"], settings="max_connections_per_user = 1")
@@ -120,6 +123,7 @@ class ReuseTests(ProxyTests):
         self.assertTrue(wrong.startswith(b"a NO [AUTHENTICATIONFAILED]"), wrong)
         await self.wait_until_disconnected(sora)
 
+    @long_test
     async def test_pop3_proxy_commits_deletions_at_quit_and_still_reuses_the_backend_connection(self) -> None:
         backend = await self.backend(POP3)
         for text in ("one", "two", "three"):

@@ -61,6 +61,7 @@ class MasterTests(ProxyTests):
         self.assertTrue(wrong.greeting.startswith(b"a NO [AUTHENTICATIONFAILED]"), wrong.greeting)
 
     # Covers A8 of docs/develop/test-cases.md.
+    @long_test
     async def test_imap_proxy_refuses_a_password_that_is_restricted_to_pop3(self) -> None:
         await self.store.masters.add(NewMaster(name="front", hash=PASSWORD_HASH))
         self.sql("UPDATE secrets SET protocols = '{pop3}'")
@@ -69,6 +70,7 @@ class MasterTests(ProxyTests):
         self.addCleanup(client.close)
         self.assertTrue(client.greeting.startswith(b"a NO [AUTHENTICATIONFAILED]"), client.greeting)
 
+    @long_test
     async def test_proxy_answers_unavailable_if_it_cannot_log_in_to_the_backend_as_master_user(self) -> None:
         backend = await self.backend()
         client = await in_thread(try_sign_in, await self.proxy_with_database(backend.ports["imap"]))
@@ -182,6 +184,7 @@ class LookupTests(ProxyTests):
             'auth_token = "token", timeout = "30s", negative_ttl = "0s" }'
         )
 
+    @long_test
     async def test_proxy_finds_the_backend_of_a_user_by_http_lookup(self) -> None:
         backend = await self.backend()
         elsewhere, heard = self.start_scripted_server(b"* OK [CAPABILITY IMAP4rev1] ready\r\n", {})

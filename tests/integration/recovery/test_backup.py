@@ -198,6 +198,7 @@ class BackupTests(BackupCase):
         added = "SELECT attname FROM pg_attribute WHERE attname = 'My Tags'"
         self.assertEqual(server().execute(name, added), [])
 
+    @long_test
     async def test_old_partitions_of_the_delivery_log_are_not_dropped_during_a_backup(self) -> None:
         old = "deliveries_20010101"
         server().execute(

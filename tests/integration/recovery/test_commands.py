@@ -52,6 +52,7 @@ class StateTests(InstallationCase):
         self.assertIn(text, await self.run_command(*DISCARD, code=code))
         self.assertEqual(self.sql("SELECT object_key FROM discarded_objects"), [(key,) for key in keys])
 
+    @long_test
     async def test_writer_is_healthy_and_discards_orphans_but_not_its_journal(self) -> None:
         await self.assert_reports(health="healthy: the journal is up to date", doctor="ok")
         await self.assert_discards(ORPHAN)
@@ -148,6 +149,7 @@ class RehearsalTests(InstallationCase):
         with self.assertRaisesRegex(ConfigurationInvalid, r"remove \[cluster\]"):
             await open_for_administration(self.configuration, reactor)
 
+    @long_test
     def test_rehearsal_needs_a_configuration_of_its_own(self) -> None:
         done = warm.run("sora-admin", "restore", "--rehearse", expect=2)
         self.assertIn("its own --config", done.stderr)
@@ -159,6 +161,7 @@ class RehearsalTests(InstallationCase):
         with self.assertRaisesRegex(BackupFailed, "is a rehearsal: use an empty database"):
             await self.restore(replace=True, at=LATEST)
 
+    @long_test
     async def test_rehearsal_replaces_no_real_database_and_joins_no_cells(self) -> None:
         with self.assertRaisesRegex(BackupFailed, "is no rehearsal: use an empty database"):
             await self.restore(is_rehearsal=True, replace=True)

@@ -211,6 +211,7 @@ class FormerHostTests(FollowingCase):
 
 
 class FollowerTests(FollowingCase):
+    @long_test
     async def test_segment_reaches_the_place_only_after_its_bodies(self) -> None:
         await self.follow()
         head = (await self.list_copies()).head
@@ -251,6 +252,7 @@ class FollowerTests(FollowingCase):
         with self.assertRaisesRegex(Temporary, "absent"):
             await self.make_follower("other").step()
 
+    @long_test
     async def test_nothing_is_copied_to_a_place_without_a_backup_of_this_database(self) -> None:
         self.sql("DELETE FROM backups; UPDATE keys SET value = 'other' WHERE name = 'catalogue'")
         await self.follow()
@@ -367,6 +369,7 @@ class FollowerTests(FollowingCase):
         await job.step()
         self.assertIn(b"later", await self.copies.get(key))
 
+    @long_test
     async def test_place_that_has_lost_its_backups_is_a_problem(self) -> None:
         await self.follow(job := self.make_follower())
         await self.repository.remove_descriptions([one.name for one in (await self.repository.list_backups()).backups])

@@ -5,9 +5,11 @@ from twisted.internet import reactor
 from sora.recovery.known_damage import VERIFYING_JOB, record_damage
 from sora.recovery.restore import verification
 from tests.integration.recovery.installation import InstallationCase
+from tests.support.long import long_test
 
 
 class KnownDamageTests(InstallationCase):
+    @long_test
     async def test_job_does_not_pause_until_all_repaired_bodies_have_left_the_health(self) -> None:
         self.patch(verification, "_RETRIES_AT_ONCE", 2)
         for number in range(5):

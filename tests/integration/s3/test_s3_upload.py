@@ -9,6 +9,7 @@ from sora.config.storage import UploaderSection
 from sora.jobs.upload import Uploader
 from tests.integration.s3.fake_s3 import Chaos, Fault
 from tests.integration.s3.s3_case import S3Case
+from tests.support.long import long_test
 from tests.unit.jobs.fake_bodies import FakeBodies
 
 FAULTS = (
@@ -57,6 +58,7 @@ class UploadUnderFaultsTests(S3Case):
     """Under any S3 fault, a body is recorded as uploaded only after it is stored."""
 
     # Covers D8 of docs/develop/test-cases.md.
+    @long_test
     async def test_upload_job_marks_a_body_as_uploaded_only_after_s3_has_stored_it(self) -> None:
         def check(body: int, data: bytes) -> None:
             self.assertEqual(self.s3.objects[f"key/{body}"][0], data)

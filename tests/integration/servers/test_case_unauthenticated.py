@@ -5,6 +5,7 @@ from twisted.trial import unittest
 from sora.core import limits
 from tests.dialogs.world import MemoryDialogServer
 from tests.property import bytes_kept
+from tests.support.long import long_test
 
 
 class UnauthenticatedClientTests(unittest.TestCase):
@@ -23,6 +24,7 @@ class UnauthenticatedClientTests(unittest.TestCase):
         return float(world.clock.seconds() - begun)
 
     # Covers L1 of docs/develop/test-cases.md.
+    @long_test
     async def test_failed_logins_do_not_extend_the_login_timeout(self) -> None:
         for line in (b"a LOGIN demo@example.org wrong\r\n", b"a LOGIN demo@example.org wrong\r\nb NOOP\r\n"):
             self.assertLessEqual(await self.measure_connected_time(line, 20), limits.UNAUTHENTICATED_TIME_MAX + 20)

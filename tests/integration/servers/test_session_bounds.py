@@ -34,6 +34,7 @@ OPEN = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()
 class CommandTimeTests(ServiceTests):
     """A command over PostgreSQL that has to wait for a lock."""
 
+    @long_test
     async def test_imap_command_that_times_out_is_rolled_back_and_the_session_continues(self) -> None:
         watched: list[CommandProgress] = []
         begin = CommandProgress.begin
@@ -85,6 +86,7 @@ class ConnectionsTests(ServiceTests):
             idler.client.send(b"DONE\r\nlast LOGOUT\r\n")
         await self.until(lambda: not any(users))
 
+    @long_test
     async def test_login_over_the_connection_limit_is_refused_until_another_connection_closes(self) -> None:
         _, answers = await self.serve(LIMITED_SERVER)
         port = answers.ports["hasty"]

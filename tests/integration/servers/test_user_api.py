@@ -84,6 +84,7 @@ class UserApiTests(ServiceTests):
         self.assertEqual((await in_thread(listener.next))[1]["changed"], [id])
         await in_thread(listener.answer.close)
 
+    @long_test
     async def test_logout_revokes_the_user_api_token_on_all_servers(self) -> None:
         _, here = await self.serve(TABLE)
         _, there = await self.serve(TABLE, state=self.state / "other")

@@ -923,6 +923,7 @@ class LdapDirectoryTests(DirectoryCase):
 class SqlDirectoryTests(DirectoryCase):
     """The documented query on tables like PostfixAdmin's."""
 
+    @long_test
     async def test_documented_sql_query_for_postfixadmin_works_as_a_user_directory(self) -> None:
         password, hash = generate_password()
         self.addCleanup(self.sql, "DROP TABLE mailbox, alias, domain")

@@ -11,6 +11,7 @@ from typing import Any
 
 from sora.host.setup.web_server import _NGINX_LOCATION, _NGINX_WEBMAIL
 from tests.integration.serving import ANNA, HOST, PASSWORD, ServiceTests, in_thread, message
+from tests.support.long import long_test
 from tests.support.needs import require
 from tests.support.programs import die_with_parent, free_ports, wait_until_listening
 
@@ -83,6 +84,7 @@ class WebServerTests(ServiceTests):
         await in_thread(wait_until_listening, own, process, log)
         return own
 
+    @long_test
     async def test_user_api_works_behind_nginx(self) -> None:
         _, answers = await self.serve(TABLE)
         person = ApiClient(await self.nginx(answers.ports["http_user_api"]))

@@ -185,6 +185,7 @@ class ReadingTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_blocks_scripts_and_remote_content_in_html_mail(self) -> None:
         stranger = PictureServer()
         self.addCleanup(stranger.close)

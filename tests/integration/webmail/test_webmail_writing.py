@@ -180,6 +180,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
+    @long_test
     async def test_webmail_sends_a_message_with_pasted_recipients_pasted_images_and_a_pasted_table(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()

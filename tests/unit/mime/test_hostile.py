@@ -68,6 +68,7 @@ class HostileMailTests(unittest.SynchronousTestCase):
         self.assertEqual(parts[-1].end, len(raw))
 
     # Covers L7 of docs/develop/test-cases.md.
+    @long_test
     def test_mime_parser_handles_a_million_boundary_lines_in_bounded_time_and_memory(self) -> None:
         self.assert_bounded_memory(MIXED + b"--b\r\n" * 1_000_000)
 
@@ -80,6 +81,7 @@ class HostileMailTests(unittest.SynchronousTestCase):
         self.describe(MIXED + b"--b\r\nX: y\r\n" * 200_000)
 
     # Covers L7 of docs/develop/test-cases.md.
+    @long_test
     def test_nested_multiparts_that_reuse_one_boundary_are_parsed_in_bounded_time(self) -> None:
         self.describe(MIXED + (b"--b\r\n" + MIXED) * 50_000)
 

@@ -109,6 +109,7 @@ class WholeBucketTests(RebuildCase):
         self.assertEqual(await self.describe(), ACCOUNTS)
         self.assertEqual(await self.objects.list_keys(prefix="catalogue/"), catalogue)
 
+    @long_test
     async def test_dry_run_counts_and_writes_nothing(self) -> None:
         before = await self.objects.list_keys()
         self.assertEqual(summarize(await self.rebuild(dry_run=True)), EXPECTED["dry_run"])
