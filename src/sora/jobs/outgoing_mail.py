@@ -65,14 +65,15 @@ from sora.storage.interfaces.carrier import (
 )
 from sora.storage.interfaces.deliveries import DeliveryFate
 from sora.storage.interfaces.forwards import MemberCopy
+from sora.storage.interfaces.holds import QueueHold
 from sora.storage.interfaces.mail_store import BodyReader, ChangeFeed
 from sora.storage.interfaces.outbox import (
-    PAUSED_REASON,
     TRAINING_REASONS,
     DsnOptions,
     OutgoingMessage,
     OutgoingQueue,
     OutgoingReason,
+    QueueBacklog,
     RememberedKey,
     get_destination,
 )
@@ -226,7 +227,9 @@ class OutgoingMailSender(BackgroundWorker):
             await self._outbox.delete_expired(
                 failed=self._settings.failed_retention, submissions=self._settings.submission_retention
             )
-        await self._update_metrics()
+        if (backlog := await self._count_backlog_if_due()) is not None:
+            _update_metrics(backlog)
+            await self._waiting_reporter.report_waiting_mail(backlog, self._clock.seconds())
         return more
 
     async def _claim_and_send(self) -> bool:
@@ -275,23 +278,15 @@ class OutgoingMailSender(BackgroundWorker):
 
         work.addBoth(ended)
 
-    async def _update_metrics(self) -> None:
-        """Update the queue's metrics, at most every few seconds, since this counts all rows."""
+    async def _count_backlog_if_due(self) -> QueueBacklog | None:
+        """Count the queue, at most every few seconds, since this reads all rows."""
         now = self._clock.seconds()
         if now < self._measure_next:
             if not self._are_metrics_current:
                 self.wake_at(self._measure_next)
-            return
+            return None
         self._are_metrics_current, self._measure_next = True, now + METRICS_INTERVAL
-        backlog = await self._outbox.count_backlog()
-        metrics.RELAY_QUEUE.labels("pending").set(backlog.pending)
-        metrics.RELAY_QUEUE.labels("processing").set(backlog.processing)
-        metrics.RELAY_QUEUE.labels("failed").set(backlog.failed)
-        metrics.RELAY_OLDEST.set(backlog.oldest)
-        if backlog.failed:
-            await self._waiting_reporter.report_holds()
-        if backlog.pending or backlog.processing:
-            await self._waiting_reporter.report_delays(now)
+        return await self._outbox.count_backlog()
 
     # ------------------------------------------------------------ one message
 
@@ -403,7 +398,8 @@ class OutgoingMailSender(BackgroundWorker):
             )
             if isinstance(error, OrganisationPaused) and mail.reason in _WAITING_REASONS:
                 # The end of a lock makes these due. The first pause is short, in case it has ended just now.
-                reason, pause = PAUSED_REASON, LOCK_PAUSE if mail.error == PAUSED_REASON else RELAY_PAUSES[0]
+                reason = QueueHold.ORGANISATION.value
+                pause = LOCK_PAUSE if mail.hold is QueueHold.ORGANISATION else RELAY_PAUSES[0]
             elif not self._may_wait(mail, error):
                 await self._give_up(mail, content, DeliveryFailure(reason, "5.7.1"))
                 return None
@@ -648,3 +644,10 @@ def _ignore_cancellation(failure: Failure) -> None:
 def _list_log_fields(mail: OutgoingMessage) -> dict[str, object]:
     """Return the fields that log entries have about a message."""
     return {"id": mail.id, "reason": mail.reason.value, "sender": mail.sender, "recipient": mail.recipient}
+
+
+def _update_metrics(backlog: QueueBacklog) -> None:
+    metrics.RELAY_QUEUE.labels("pending").set(backlog.pending)
+    metrics.RELAY_QUEUE.labels("processing").set(backlog.processing)
+    metrics.RELAY_QUEUE.labels("failed").set(backlog.failed)
+    metrics.RELAY_OLDEST.set(backlog.oldest)

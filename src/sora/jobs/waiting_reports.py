@@ -8,7 +8,7 @@ from sora.core.errors import SoraError
 from sora.mail.filtering.automatic_messages import DeliveryFailure, is_delay_report_wanted, is_failure_report_wanted
 from sora.mail.filtering.report_texts import ENGLISH
 from sora.storage.interfaces.mail_store import BodyReader
-from sora.storage.interfaces.outbox import OutgoingMessage, OutgoingQueue
+from sora.storage.interfaces.outbox import OutgoingMessage, OutgoingQueue, QueueBacklog
 
 DELAY_CHECK_INTERVAL: Final = 3_600.0
 """Seconds of running time. Two checks must find a message, so that a relay that starts late causes no report."""
@@ -29,13 +29,20 @@ class WaitingMailReporter:
         self._reported_delays: set[int] = set()
         self._check_delays_at = 0.0
 
-    async def report_holds(self) -> None:
+    async def report_waiting_mail(self, backlog: QueueBacklog, now: float) -> None:
+        """Send the reports that are due. An empty queue costs no statement."""
+        if backlog.failed:
+            await self._report_holds()
+        if backlog.pending or backlog.processing:
+            await self._report_delays(now)
+
+    async def _report_holds(self) -> None:
         """Report the messages that a restore has stopped."""
         held = set(await self._outbox.list_held_submissions())
         await self._report_messages(held - self._reported_holds, _HOLD, is_final=True)
         self._reported_holds = held
 
-    async def report_delays(self, now: float) -> None:
+    async def _report_delays(self, now: float) -> None:
         """Report the messages that have not left since the last check, whatever the reason."""
         if now >= self._check_delays_at:
             delayed = set(await self._outbox.list_delayed_submissions())

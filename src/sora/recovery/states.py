@@ -9,19 +9,13 @@ from enum import Enum, auto
 from typing import Final
 
 from sora.config.model import Configuration
+from sora.storage.interfaces.holds import JournalHold
 from sora.storage.interfaces.journal import JournalRecord
 
 LAG_MAX: Final = 300.0
 """Seconds from which health and `doctor` report that the journal is behind, as the alert `SoraJournalBehind` does."""
 PAUSE_MAX: Final = 60.0
 """Seconds without a running node after which a starting one takes the database for unchecked."""
-UNSTOPPED_WRITER: Final = (
-    "a server with another copy of this database uses the object store, or has not stopped cleanly. If this is a"
-    " clone, stop it: `sora-admin restore --rehearse` makes a safe copy. If the other server gives no sign of life,"
-    " this one goes on within two minutes. Otherwise stop that server, and run `sora-admin restore --replace --at"
-    " latest`"
-)
-"""The hold while a server watches for signs of life. Nodes of all releases recognise it by this text."""
 SHORT_WAIT: Final = (
     "after an unclean stop, the server makes sure that no other copy of it runs; this ends by itself within two minutes"
 )
@@ -87,7 +81,15 @@ def find_state(record: JournalRecord) -> DatabaseState:
 
 def is_watching_for_rival(record: JournalRecord) -> bool:
     """Return whether a database waits without proof, and goes on by itself unless another writer gives a sign."""
-    return record.hold == UNSTOPPED_WRITER and not (record.has_seen_rival or record.is_unfinished or record.place_hold)
+    return record.hold is JournalHold.UNSTOPPED_WRITER and not (
+        record.has_seen_rival or record.is_unfinished or record.place_hold
+    )
+
+
+def explain_hold(record: JournalRecord) -> str | None:
+    """Return the advice for the hold of a database; None if it has none."""
+    hold = record.hold or record.place_hold
+    return record.hold_code if hold is JournalHold.UNKNOWN else None if hold is None else hold.advice
 
 
 def explain_state(record: JournalRecord) -> str | None:
@@ -100,7 +102,7 @@ def explain_state(record: JournalRecord) -> str | None:
         DatabaseState.WAITING: (
             "a restore or an import is not finished: repeat its command, or run `sora-admin import-s3`"
             if record.is_unfinished
-            else record.hold or record.place_hold
+            else explain_hold(record)
         ),
         DatabaseState.WRITER: _LATER_SCHEMA if record.has_later_schema else None,
         DatabaseState.REHEARSAL: "this is a rehearsal: it changes nothing in the object store, and sends no mail",

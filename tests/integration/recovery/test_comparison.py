@@ -392,7 +392,7 @@ class PlaceComparisonTests(ComparisonCase):
     async def test_start_ends_a_hold_that_the_previous_release_has_recorded_for_a_token(self) -> None:
         self.sign_in()
         await self.lose_claim()
-        await self.store.journal.record_place_check(self.describe_place().name, "another server has taken this place")
+        self.sql("UPDATE journal_watch SET place_hold = 'another server has taken this place'")
         await self.make_check().check_at_start()
         await self.assert_state(WRITER)
         self.assertIsNotNone(await self.store.sessions.find(self.ann, "phone"))
@@ -456,7 +456,7 @@ class PlaceComparisonTests(ComparisonCase):
 
     async def test_another_place_ends_the_waiting_and_the_sign_ins(self) -> None:
         self.sign_in()
-        await self.store.journal.record_place_check("former", comparison.PLACE_IS_AHEAD.advice)
+        await self.store.journal.record_place_check("former", comparison.PLACE_IS_AHEAD.hold)
         await leave_former_place(self.store, "former")
         await self.assert_state(WAITING)
         await leave_former_place(self.store, None)

@@ -30,6 +30,7 @@ from sora.recovery.state_gate import OwnDatabaseGate
 from sora.recovery.states import PAUSE_MAX, Activity, DatabaseState
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.accounts import AccountStatus
+from sora.storage.interfaces.holds import JournalHold
 from sora.storage.postgres.schema.journal_tables import RECORDED
 from tests.integration.database import server
 from tests.integration.recovery.installation import ANN, BOB, RESTART_POSTGRESQL, InstallationCase
@@ -135,7 +136,7 @@ class CopyTests(FenceCase):
     async def test_new_database_beside_a_journal_waits_also_after_it_has_got_an_account(self) -> None:
         await self.lose_database()
         await self.start_gate()
-        self.assertIn("the database is new", (await self.store.journal.read_record()).hold)
+        self.assertIs((await self.store.journal.read_record()).hold, JournalHold.NEW_DATABASE)
         await self.create_account(ANN)
         self.assertEqual(await self.look_up(ANN), ["waits"])
         await self.assert_state(DatabaseState.WAITING)

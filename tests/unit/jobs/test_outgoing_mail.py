@@ -26,8 +26,9 @@ from sora.storage.interfaces.carrier import (
 )
 from sora.storage.interfaces.deliveries import DeliveryFate, DeliveryQuery
 from sora.storage.interfaces.forwards import ForwardTarget, MemberCopy
+from sora.storage.interfaces.holds import QueueHold
 from sora.storage.interfaces.model import NewMailbox
-from sora.storage.interfaces.outbox import HOLD_REASON, DsnOptions, NewOutgoing, OutboxState, OutgoingReason
+from sora.storage.interfaces.outbox import DsnOptions, NewOutgoing, OutboxState, OutgoingReason
 from tests.contract.mail import message, new_body
 from tests.contract.outbox import outgoing
 from tests.support.long import long_test
@@ -418,7 +419,7 @@ class LocalReportTests(RelayTestCase):
         self.submit()
         self.store.sql("UPDATE outbox SET next_at = now() + interval '1 day'")
         [scheduled] = self.queue()
-        self.successResultOf(self.store.outbox.give_up(scheduled.id, HOLD_REASON))
+        self.successResultOf(self.store.outbox.give_up(scheduled.id, QueueHold.RESTORE.value))
         for _ in range(2):
             self.make()
             self.clock.pump([0, 60])

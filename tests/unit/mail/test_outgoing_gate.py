@@ -16,7 +16,8 @@ from sora.core.organisation_states import OrganisationState
 from sora.mail.passed_on import SUPPLIED_MARK
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.carrier import CarrierAccepted, CarrierPostponed, CarrierRefused, OutgoingLetter
-from sora.storage.interfaces.outbox import PAUSED_REASON, TRAINING_REASONS, OutboxState, OutgoingReason
+from sora.storage.interfaces.holds import QueueHold
+from sora.storage.interfaces.outbox import TRAINING_REASONS, OutboxState, OutgoingReason
 from tests.unit.jobs.relay_case import RelayTestCase
 
 OWN = b"From: a@example.org\r\n\r\nText\r\n"
@@ -85,7 +86,7 @@ class QueuedMailTests(RelayTestCase):
         self.set_terms(state=OrganisationState.LOCKED)
         self.assertEqual(self.send(OutgoingReason.SUBMISSION) + self.send(OutgoingReason.REDIRECT), [])
         self.clock.pump([5.0, 3_600.0, 0.0])
-        self.assertEqual([mail.error for mail in self.queue()].count(PAUSED_REASON), 2)
+        self.assertEqual([mail.error for mail in self.queue()].count(QueueHold.ORGANISATION.value), 2)
         self.set_terms(state=OrganisationState.ACTIVE)
         self.clock.pump([1.0, 0.0])
         self.assertEqual(len(self.carrier.letters), 2)

@@ -7,7 +7,6 @@ from twisted.logger import Logger
 
 from sora.recovery.held_queue import describe_held_messages, hold_queue
 from sora.recovery.journal.claims import PlaceClaim, read_claim, write_claim
-from sora.recovery.journal.comparison import PLACE_IS_AHEAD, PLACE_IS_IN_USE, PLACE_IS_TAKEN
 from sora.recovery.journal.listing import find_newest_segment
 from sora.recovery.journal.signs import WriterSigns
 from sora.storage.interfaces.objects import ObjectStore
@@ -47,8 +46,7 @@ async def give_up_later_changes(store: PostgresStore) -> Sequence[str]:
 async def end_place_hold(store: PostgresStore) -> Sequence[str]:
     """Stop waiting for a place, and give up the later changes if it has shown another history. Returns warnings."""
     hold = (await store.journal.read_record()).place_hold
-    # The previous release also waits for a mere token, and records another text for that.
-    is_proven = hold in (PLACE_IS_AHEAD.advice, PLACE_IS_TAKEN.advice, PLACE_IS_IN_USE.advice)
+    is_proven = hold is not None and hold.is_proven
     warnings = [_GIVEN_UP, *await give_up_later_changes(store)] if is_proven else []
     await store.journal.forget_place_check()
     return warnings

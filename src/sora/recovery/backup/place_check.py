@@ -167,4 +167,4 @@ class PlaceCheck:
         if result != SAME:
             # The operator may go on without the place.
             await self._journal.skip_unknown_epochs()
-        await self._journal.record_place_check(self._place.name, result.advice)
+        await self._journal.record_place_check(self._place.name, result.hold)

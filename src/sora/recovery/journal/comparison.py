@@ -25,7 +25,7 @@ from sora.recovery.journal.claims import read_claim
 from sora.recovery.journal.listing import find_newest_segment, list_segment_page
 from sora.recovery.journal.names import JournalPosition, SegmentName
 from sora.recovery.journal.signs import WriterSigns
-from sora.recovery.states import UNSTOPPED_WRITER
+from sora.storage.interfaces.holds import JournalHold
 from sora.storage.interfaces.journal import JournalRecord
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.postgres.schema.migrate import load_deltas
@@ -49,61 +49,28 @@ class HistoryComparison:
     """A result of the comparison."""
 
     relation: HistoryRelation
-    advice: str | None = None
-    """What has happened, and the commands that continue; None if the two sides are the same."""
+    hold: JournalHold | None = None
+    """Why a database must wait; None if the two sides are the same."""
 
+    @property
+    def advice(self) -> str:
+        """What has happened, and the commands that continue."""
+        return "" if self.hold is None else self.hold.advice
 
-_OTHER_WRITER: Final = (
-    "another database has written the newest segment of the journal, so this one is an old copy, or was replaced."
-    " If the other one is in use, stop this server. Otherwise `sora-admin restore --replace --at latest` continues from"
-    " the journal, and `sora-admin import-s3` keeps this database and adds the mail that it lacks"
-)
-_ROLLED_BACK: Final = (
-    "the place of the backups has changes that this host lacks: the host was rolled back to a snapshot, or a copy of it"
-    " has written there. Stop the server, and run `sora-admin restore --replace`, which brings them in."
-    " `sora-admin backup --new-place` gives them up instead"
-)
 
 SAME: Final = HistoryComparison(HistoryRelation.SAME)
-STORE_IS_AHEAD: Final = HistoryComparison(HistoryRelation.BEHIND, _OTHER_WRITER)
-STORE_HAS_PARTED: Final = HistoryComparison(HistoryRelation.PARTED, _OTHER_WRITER)
-STORE_IS_OLDER: Final = HistoryComparison(
-    HistoryRelation.PARTED,
-    "the object store has a journal, but not the last segment of this database, so it is an older copy or belongs to"
-    " another database. Check the configuration, or wait until it is copied. If its newer objects are lost for good,"
-    " `sora-admin import-s3` lets this database go on, and `sora-admin check` names the bodies that are missing",
-)
-STORE_HAS_LOST_SEGMENTS: Final = HistoryComparison(
-    HistoryRelation.PARTED, "the object store has lost the last segments while the database was in use"
-)
-DATABASE_IS_NEW: Final = HistoryComparison(
-    HistoryRelation.PARTED,
-    "the database is new, but the object store has the accounts of another one. `sora-admin restore` or"
-    " `sora-admin import-s3` brings them back. To start anew, use an empty object store",
-)
-CATALOGUE_IS_AHEAD: Final = HistoryComparison(
-    HistoryRelation.PARTED,
-    "the database was set back: `sora-admin import-s3` brings in the addresses and mail that it lacks",
-)
-STORE_IS_IN_USE: Final = HistoryComparison(HistoryRelation.IN_USE, UNSTOPPED_WRITER)
-STORE_IS_UNREADABLE: Final = HistoryComparison(
-    HistoryRelation.UNREADABLE,
-    "the journal is unreadable, because a newer version of sora has continued it. Install that version, or leave its"
-    " changes behind with `sora-admin import-s3 --accept-missing-parts`",
-)
-PLACE_IS_AHEAD: Final = HistoryComparison(HistoryRelation.BEHIND, _ROLLED_BACK)
-PLACE_HAS_PARTED: Final = HistoryComparison(HistoryRelation.PARTED, _ROLLED_BACK)
-PLACE_IS_TAKEN: Final = HistoryComparison(
-    HistoryRelation.PARTED,
-    "another server has taken this place over, and has written there. If that is the real server, stop this one."
-    " Otherwise stop that one: `sora-admin restore --replace` then brings in its changes, and"
-    " `sora-admin backup --new-place` gives them up",
-)
-PLACE_IS_IN_USE: Final = HistoryComparison(
-    HistoryRelation.IN_USE,
-    "a server with another copy of this database uses the place of the backups. If this is a clone, stop it, or give"
-    " it another `backup.place`. Otherwise stop the other server, and run `sora-admin backup --new-place`",
-)
+STORE_IS_AHEAD: Final = HistoryComparison(HistoryRelation.BEHIND, JournalHold.OTHER_WRITER)
+STORE_HAS_PARTED: Final = HistoryComparison(HistoryRelation.PARTED, JournalHold.OTHER_WRITER)
+STORE_IS_OLDER: Final = HistoryComparison(HistoryRelation.PARTED, JournalHold.OLDER_STORE)
+STORE_HAS_LOST_SEGMENTS: Final = HistoryComparison(HistoryRelation.PARTED, JournalHold.LOST_SEGMENTS)
+DATABASE_IS_NEW: Final = HistoryComparison(HistoryRelation.PARTED, JournalHold.NEW_DATABASE)
+CATALOGUE_IS_AHEAD: Final = HistoryComparison(HistoryRelation.PARTED, JournalHold.LATER_CATALOGUE)
+STORE_IS_IN_USE: Final = HistoryComparison(HistoryRelation.IN_USE, JournalHold.UNSTOPPED_WRITER)
+STORE_IS_UNREADABLE: Final = HistoryComparison(HistoryRelation.UNREADABLE, JournalHold.LATER_VERSION)
+PLACE_IS_AHEAD: Final = HistoryComparison(HistoryRelation.BEHIND, JournalHold.ROLLED_BACK)
+PLACE_HAS_PARTED: Final = HistoryComparison(HistoryRelation.PARTED, JournalHold.ROLLED_BACK)
+PLACE_IS_TAKEN: Final = HistoryComparison(HistoryRelation.PARTED, JournalHold.PLACE_TAKEN)
+PLACE_IS_IN_USE: Final = HistoryComparison(HistoryRelation.IN_USE, JournalHold.PLACE_IN_USE)
 
 
 class JournalMissing(ObjectStoreUnavailable):

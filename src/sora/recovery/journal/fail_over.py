@@ -15,8 +15,6 @@ from sora.core.errors import Corrupt
 from sora.recovery.database import disconnect_servers, pin_primary
 from sora.recovery.journal.catch_up import HistoriesParted, JournalCatchUp
 from sora.recovery.journal.comparison import (
-    STORE_IS_AHEAD,
-    STORE_IS_IN_USE,
     HistoryRelation,
     compare_with_store,
     find_first_number,
@@ -28,6 +26,7 @@ from sora.recovery.journal.replay import JournalReader
 from sora.recovery.journal.secret_keys import derive_secret_key
 from sora.recovery.journal.signs import WriterSigns, is_writer_alive, read_newest_sign
 from sora.storage.held_lease import hold_lease
+from sora.storage.interfaces.holds import JournalHold
 from sora.storage.interfaces.journal import JournalRecord
 from sora.storage.postgres.maintenance.journal import UnmergedState
 
@@ -63,7 +62,7 @@ class FailOver:
 
     async def continue_if_possible(self, record: JournalRecord) -> bool:
         """Remove the reason for which a database waits, if that is safe. Returns whether it should be checked again."""
-        if record.hold not in (STORE_IS_AHEAD.advice, STORE_IS_IN_USE.advice) or record.place_hold is not None:
+        if record.hold not in (JournalHold.OTHER_WRITER, JournalHold.UNSTOPPED_WRITER) or record.place_hold is not None:
             return False
         if record.has_seen_rival or (record.position is not None and record.position == self._examined_position):
             return False

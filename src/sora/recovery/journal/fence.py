@@ -19,6 +19,7 @@ from sora.recovery.journal.comparison import (
 from sora.recovery.journal.listing import list_segment_page
 from sora.recovery.journal.names import JournalPosition, SegmentName
 from sora.recovery.states import DatabaseState, find_state
+from sora.storage.interfaces.holds import JournalHold
 from sora.storage.interfaces.journal import JournalRecord
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.postgres.store import PostgresStore
@@ -70,11 +71,11 @@ class JournalFence:
 
     async def _find_hold(
         self, earlier: JournalRecord, stored: JournalPosition | None
-    ) -> tuple[JournalRecord, str | None]:
+    ) -> tuple[JournalRecord, JournalHold | None]:
         """Return the newest record, and why the database must wait."""
         record, result = await compare_with_store(self.store, self.objects, earlier, stored=stored)
         if result != STORE_HAS_LOST_SEGMENTS:
-            return record, result.advice
+            return record, result.hold
         await self.store.journal.take_over(find_first_number(record))
         return await self.store.journal.read_record(), None
 

@@ -18,7 +18,7 @@ from sora.recovery.journal.listing import list_segment_page
 from sora.recovery.journal.names import JournalPosition, SegmentName
 from sora.recovery.journal.secret_keys import store_secret_key
 from sora.recovery.journal.snapshots import BaseSnapshot, ReadEntry, RisingMoments, SnapshotReader
-from sora.recovery.states import Activity, explain_state, find_state, is_allowed
+from sora.recovery.states import Activity, explain_hold, explain_state, find_state, is_allowed
 from sora.storage.held_lease import hold_lease
 from sora.storage.interfaces.journal import JournalRecord
 from sora.storage.interfaces.objects import ObjectStore
@@ -96,7 +96,7 @@ class JournalWriter:
         await self._store_entry(name.key, entry)
         if (record := await self._check_stored_segment(name.position, record)).hold is not None:
             await self._objects.delete([name.key])
-            raise NotTheWriter(record.hold)
+            raise NotTheWriter(explain_hold(record))
         weight = max(entry.size, _SEGMENT_WEIGHT_MIN)
         if not await self._store.journal.confirm_segment(
             str(name.position), layout=entry.layout, weight=weight, is_start=name.after is None

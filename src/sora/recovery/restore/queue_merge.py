@@ -22,8 +22,9 @@ from sora.core.errors import BodyMissing, Corrupt
 from sora.core.ids import AccountId
 from sora.recovery.import_report import RebuildSite
 from sora.recovery.restore.merge import MergeSource
+from sora.storage.interfaces.holds import QueueHold
 from sora.storage.interfaces.model import NewBody
-from sora.storage.interfaces.outbox import HOLD_REASON, NewOutgoing, OutgoingMessage
+from sora.storage.interfaces.outbox import NewOutgoing, OutgoingMessage
 from sora.storage.postgres.connection.database_client import DatabaseTransaction
 from sora.storage.postgres.mail.outbox import DELETE_OUTGOING, queue_messages
 from sora.storage.postgres.store import PostgresStore
@@ -193,7 +194,7 @@ class QueueMerge:
             values = {"id": entry.id, "submission": own.id if own else None}
             await store.database.change(f"{expired}; {_REMOVE}", values, mailboxes=())
         elif is_known and self._relation is not StateRelation.OLD_COPY:
-            await store.outbox.give_up(entry.id, HOLD_REASON)
+            await store.outbox.give_up(entry.id, QueueHold.RESTORE.value)
 
     async def _add_message(self, entry: _QueueEntry) -> None:
         store = self._site.store
@@ -229,7 +230,9 @@ class QueueMerge:
                 submission = own.id if own else (await transaction.fetch(_ADD_SUBMISSION, values))[0][0]
                 await transaction.fetch(_COPY_OUTCOME, values | {"submission": submission})
             if is_held:
-                await transaction.fetch("SELECT give_up_mail(%(id)s, %(doubt)s)", {"id": id, "doubt": HOLD_REASON})
+                await transaction.fetch(
+                    "SELECT give_up_mail(%(id)s, %(doubt)s)", {"id": id, "doubt": QueueHold.RESTORE.value}
+                )
 
         await store.database.transact(add)
 

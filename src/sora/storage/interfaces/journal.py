@@ -4,6 +4,8 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import attrs
 
+from sora.storage.interfaces.holds import JournalHold
+
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
@@ -14,7 +16,7 @@ class JournalRecord:
 
     is_checked: bool = True
     """False from a restart of PostgreSQL, a fail-over or a copy, until the next comparison with the journal."""
-    hold: str | None = None
+    hold: JournalHold | None = None
     """Why the last comparison with the object store has made the database wait for the operator."""
     is_unfinished: bool = False
     """Whether a restore or an import has begun, and has not ended."""
@@ -33,12 +35,14 @@ class JournalRecord:
     """Whether a node that writes the journal has run lately."""
     copy_name: str = ""
     """A text that changes with a restart of PostgreSQL, a fail-over or a copy."""
-    place_hold: str | None = None
+    place_hold: JournalHold | None = None
     """As `hold`, for the place of the backups."""
     has_seen_rival: bool = False
     """Whether another database was seen in use while this one had its present position."""
     has_later_schema: bool = False
     """Whether the schema is newer than this program."""
+    hold_code: str | None = None
+    """The stored text of `hold` or else of `place_hold`, which explains one that this program does not know."""
 
     @property
     def is_confirmed(self) -> bool:

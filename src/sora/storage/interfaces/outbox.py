@@ -14,14 +14,11 @@ import attrs
 
 from sora.core.ids import AccountId
 from sora.storage.interfaces.forwards import ForwardTarget, MemberCopy
+from sora.storage.interfaces.holds import QueueHold
 from sora.storage.interfaces.model import BodyRef, InsertedMessage, NewBody, NewMessage
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
-
-
-PAUSED_REASON: Final = "it waits until its organisation is active"
-"""The error by which the SQL function `set_organisation_terms` finds the messages that may leave now."""
 
 
 class OutgoingReason(Enum):
@@ -43,7 +40,6 @@ class OutgoingReason(Enum):
 
 TRAINING_REASONS: Final = frozenset((OutgoingReason.SPAM, OutgoingReason.HAM))
 """Reasons for messages to the spam filter. The recipient of such a message is the reason's value."""
-HOLD_REASON: Final = "a restore cannot tell whether it has left or was cancelled"
 REPORT_SENDER_PATTERN: Final = "^($|(mailer-daemon|double-bounce|postmaster)@)"
 """Matches the envelope senders of mail servers' reports, in Python and in SQL. No mail can return to them."""
 
@@ -136,6 +132,7 @@ class OutgoingMessage:
     """When the message is given up; None: as configured."""
     error: str | None = None
     """The error of the last attempt."""
+    hold: QueueHold | None = None
     tried_at: datetime | None = None
     """When the message was first offered to another server; None: not yet."""
     skip: int = 0
@@ -240,7 +237,7 @@ class OutgoingQueue(Protocol):
         """Return the account on whose behalf a message is sent."""
 
     def list_held_submissions(self) -> "Deferred[list[int]]":
-        """Return the messages of users that have failed with `HOLD_REASON`."""
+        """Return the messages of users that have failed with `QueueHold.RESTORE`."""
 
     def list_delayed_submissions(self) -> "Deferred[list[int]]":
         """Return the messages of users that wait after an error; of several recipients only the last."""

@@ -16,8 +16,9 @@ from sora.host.setup.self_test import TrialFailed, TrialMailMissing
 from sora.host.setup.sender_rewriting import REVERSE_MAP
 from sora.recovery.backup.disks import PlaceDistance
 from sora.storage.interfaces.backups import BackupRecord
+from sora.storage.interfaces.holds import JournalHold, QueueHold
 from sora.storage.interfaces.journal import JournalRecord
-from sora.storage.interfaces.outbox import HOLD_REASON, OutgoingReason
+from sora.storage.interfaces.outbox import OutgoingReason
 from tests.contract.outbox import outgoing
 from tests.unit.host.checks.healthy_service import ADDRESS, CONFIG, GIB, HOST, DoctorTestCase
 
@@ -179,7 +180,7 @@ class OutgoingMailTests(DoctorTestCase):
         outbox = self.storage.store.outbox
         self.successResultOf(outbox.add([outgoing(reason=OutgoingReason.SUBMISSION)]))
         [mail] = self.successResultOf(outbox.list_messages())
-        self.successResultOf(outbox.give_up(mail.id, HOLD_REASON))
+        self.successResultOf(outbox.give_up(mail.id, QueueHold.RESTORE.value))
         self.assert_next_step("relay list --status failed", about="a restore has stopped", severity=WARNING)
 
     def test_doctor_warns_about_old_mail_in_the_postfix_queue(self) -> None:
@@ -267,7 +268,7 @@ class MailTests(DoctorTestCase):
         self.assertIn("mail for later@example.org waits", finding.text)
 
     def test_doctor_says_why_a_database_waits_for_the_operator(self) -> None:
-        record = JournalRecord(hold="another database has written the newest segment")
+        record = JournalRecord(hold=JournalHold.OTHER_WRITER)
         self.patch(self.storage.store.journal, "read_record", lambda: succeed(record))
         for check in ("journal", "addresses"):
             (finding,) = self.examine(check)

@@ -13,10 +13,9 @@ from sora.aio import returns_deferred
 from sora.core.ids import AccountId, BodyId
 from sora.observe.storage_metrics import queue_operation
 from sora.storage.interfaces.forwards import ForwardTarget
+from sora.storage.interfaces.holds import QueueHold
 from sora.storage.interfaces.model import InsertedMessage, NewBody, NewMessage
 from sora.storage.interfaces.outbox import (
-    HOLD_REASON,
-    PAUSED_REASON,
     REPORT_SENDER_PATTERN,
     Destination,
     DsnOptions,
@@ -49,11 +48,11 @@ SELECT a.address, x.permanent_id::text
   FROM outbox AS o JOIN accounts AS x ON x.id = o.account_id JOIN addresses AS a ON a.account_id = x.id AND a.is_primary
  WHERE o.id = %(id)s
 """)
-_HELD: Final = SqlStatement(
-    f"SELECT id FROM outbox WHERE failed_at IS NOT NULL AND reason = 'submission' AND error = '{HOLD_REASON}'"
-)
+_HELD: Final = SqlStatement(f"""
+SELECT id FROM outbox WHERE failed_at IS NOT NULL AND reason = 'submission' AND error = '{QueueHold.RESTORE.value}'
+""")
 _DELAYED: Final = SqlStatement(f"""
-SELECT max(id) FROM outbox WHERE failed_at IS NULL AND reason = 'submission' AND error <> '{HOLD_REASON}'
+SELECT max(id) FROM outbox WHERE failed_at IS NULL AND reason = 'submission' AND error <> '{QueueHold.RESTORE.value}'
  GROUP BY coalesce(submission_id, -id)
 """)
 
@@ -252,7 +251,7 @@ SELECT count(*) FILTER (WHERE o.failed_at IS NULL AND coalesce(o.leased_until <=
        count(*) FILTER (WHERE o.failed_at IS NOT NULL),
        coalesce(sum(length(o.head) + coalesce(b.size - o.skip, 0)) FILTER (WHERE o.failed_at IS NULL), 0)::bigint,
        greatest(extract(epoch FROM now() - min(o.created_at) FILTER (
-           WHERE o.failed_at IS NULL AND o.error IS DISTINCT FROM '{PAUSED_REASON}')), 0)::float8,
+           WHERE o.failed_at IS NULL AND o.error IS DISTINCT FROM '{QueueHold.ORGANISATION.value}')), 0)::float8,
        count(*) FILTER (WHERE {_IS_UNRETURNED})
   FROM outbox AS o LEFT JOIN bodies AS b ON b.id = o.body_id
 """)

@@ -5,6 +5,7 @@ from typing import Any, NamedTuple
 
 from sora.core.ids import AccountId, BodyId
 from sora.storage.interfaces.forwards import MemberCopy
+from sora.storage.interfaces.holds import QueueHold
 from sora.storage.interfaces.outbox import DsnOptions, OutboxState, OutgoingMessage, OutgoingReason
 from sora.storage.postgres.rows import make_body_ref
 
@@ -54,6 +55,7 @@ def make_outgoing(columns: tuple[Any, ...]) -> OutgoingMessage:
         next_at=row.next_at,
         expires_at=row.expires_at,
         error=row.error,
+        hold=QueueHold.decode(row.error),
         tried_at=row.tried_at,
         skip=row.skip,
         member_copy=None if row.member_copy is None else MemberCopy.decode(row.member_copy),

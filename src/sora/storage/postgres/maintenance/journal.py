@@ -18,6 +18,7 @@ from sora.aio import returns_deferred
 from sora.core.errors import Temporary
 from sora.core.events import EVERYONE_FEED_ID
 from sora.core.ids import AccountId, PermanentId
+from sora.storage.interfaces.holds import JournalHold
 from sora.storage.interfaces.journal import JournalRecord
 from sora.storage.postgres.connection.statement import SqlStatement
 from sora.storage.postgres.maintenance.journal_backlog import READ_BACKLOG, JournalBacklog
@@ -59,7 +60,7 @@ SELECT coalesce(checked_by = {_COPY_NAME}, false), hold, {_IS_UNFINISHED},
        EXISTS (SELECT FROM unmerged_states WHERE NOT is_declined), position, coalesce(attempts, '{{}}'), taken_from,
        {_HAS_BASE}, coalesce(visited_at > now() - interval '1 hour', false), {_COPY_NAME}, place_hold,
        coalesce(rival_position = coalesce(position, ''), false),
-       (SELECT max(version) FROM schema_version) > %(version)s, coalesce(store_sign, 0)
+       (SELECT max(version) FROM schema_version) > %(version)s, coalesce(hold, place_hold), coalesce(store_sign, 0)
   FROM {_ROWS}
 """)
 _LAG: Final = SqlStatement(f"""
@@ -296,6 +297,7 @@ class PostgresJournal(SqlStore):
         [(*row, sign)] = await self._database.fetch(_RECORD, {"version": load_deltas()[-1].version})
         self.highest_sign = max(self.highest_sign, sign)
         values = dict(zip(attrs.fields_dict(JournalRecord), row, strict=True))
+        values |= {name: JournalHold.decode(values[name]) for name in ("hold", "place_hold")}
         if self.is_rehearsal not in (None, values["is_rehearsal"]):
             # A restore has replaced the database under this process, whose object store is now the wrong one.
             values |= {"is_rehearsal": True, "is_unfinished": True}
@@ -314,10 +316,11 @@ class PostgresJournal(SqlStore):
 
     # ------------------------------------------------------------ the writer
 
-    async def record_check(self, compared: JournalRecord, hold: str | None) -> None:
+    async def record_check(self, compared: JournalRecord, hold: JournalHold | None) -> None:
         """Record the result of a comparison, unless the database is not the `compared` one any more."""
         statements = [_WITHOUT_WAITING, _ADD_WATCH, _RECORD_CHECK, *[_REQUEST_CELL_COMPARISON] * bool(hold)]
-        await self._change(";".join(statements), hold=hold, position=compared.position)
+        code = compared.hold_code if hold is JournalHold.UNKNOWN else hold and hold.value
+        await self._change(";".join(statements), hold=code, position=compared.position)
 
     async def forget_check(self, *, after_pause: float) -> None:
         """Make the database unchecked if no node has run for some seconds, in which it may have been replaced."""
@@ -410,10 +413,10 @@ class PostgresJournal(SqlStore):
         """Return whether this copy of the database was compared with a place."""
         return bool(await self._read_value(_IS_PLACE_CHECKED, place=place))
 
-    async def record_place_check(self, place: str, hold: str | None) -> None:
+    async def record_place_check(self, place: str, hold: JournalHold | None) -> None:
         """Record the result of the comparison with a place."""
         statements = f"{_WITHOUT_WAITING}; {_ADD_WATCH}; {_RELEASE_MAIL}; {_RECORD_PLACE_CHECK}"
-        await self._change(statements, place=place, hold=hold)
+        await self._change(statements, place=place, hold=hold and hold.value)
 
     async def start_without_place(self, place: str) -> bool:
         """Skip numbers, and let the present submissions wait for some minutes. Returns False if that is done."""
