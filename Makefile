@@ -57,9 +57,13 @@ run: $(VENV)/.ready-to-run src/sora/VERSION  ## try the server (STATE=DIR: its s
 	@mkdir -p "$$STATE"
 	@exec $(BIN)/python scripts/run_twistd.py --nodaemon --pidfile= --logger sora.observe.log.observer sora --try --state "$$STATE" --ports '$(PORTS)'
 
-.PHONY: cluster
-cluster: venv  ## try a highly available cell on loopback: etcd, Patroni, SeaweedFS, two nodes, a proxy (PORT=N: the first of 20 ports)
-	@exec $(CONTAINED) $(BIN)/python -m tests.cluster $(if $(PORT),--port '$(PORT)')
+.PHONY: cluster cluster-programs
+cluster-programs:
+	@$(PYTHON) -I tests/cluster/programs.py
+
+cluster: export SORA_END_TIMEOUT := 120
+cluster: cluster-programs venv  ## try a highly available cell on loopback: etcd, Patroni, SeaweedFS, two nodes, a proxy (PORT=N: the first of 20 ports; ARGS=--check-alerts)
+	@exec $(CONTAINED) $(BIN)/python -m tests.cluster $(if $(PORT),--port '$(PORT)') $(ARGS)
 
 .PHONY: compiled test-quick test-long test-changed test-pauses test-compatible
 # Compiles once for the many processes of the tests, even if PYTHONDONTWRITEBYTECODE is set.

@@ -26,7 +26,7 @@ from pathlib import Path
 from typing import Final
 
 _PR_SET_PDEATHSIG: Final = 1
-COMMAND_END_TIMEOUT: Final = 1
+COMMAND_END_TIMEOUT: Final = int(os.environ.get("SORA_END_TIMEOUT", "1"))
 """Seconds that the command of an interrupted run has to end. Trial would first wait for the tests that are running."""
 TERMINATION_SECONDS: Final = 1.5
 """Seconds in which the remaining processes get SIGTERM. After that they get SIGKILL."""

@@ -2,11 +2,14 @@
 
 import argparse
 import secrets
+import shutil
 import signal
 import sys
 from functools import partial
 
-from tests.cluster.cell import FIRST_PORT, NODES, PROXY, CellFailure, LocalCell, list_missing_programs
+from tests.cluster.alerts import list_active_alerts
+from tests.cluster.cell import FIRST_PORT, NODES, PROXY, CellFailure, LocalCell
+from tests.cluster.programs import list_missing_programs
 from tests.support.programs import BIN
 
 ACCOUNT = "demo@example.org"
@@ -39,7 +42,11 @@ def main() -> str | None:
     """Run the cell, and return why it could not start."""
     parser = argparse.ArgumentParser(prog="python -m tests.cluster", description=__doc__)
     parser.add_argument("--port", type=int, default=FIRST_PORT, help="the first of 20 ports")
-    port = parser.parse_args().port
+    parser.add_argument("--check-alerts", action="store_true", help="let Prometheus watch for 75 seconds, and end")
+    options = parser.parse_args()
+    port = options.port
+    if options.check_alerts and not shutil.which("prometheus"):
+        return "prometheus is missing: apt-get install prometheus"
     if not 1024 <= port <= 65500:
         parser.error("the port must be between 1024 and 65500")
     if missing := list_missing_programs():
@@ -51,6 +58,11 @@ def main() -> str | None:
         cell.start(partial(print, flush=True))
         password = secrets.token_urlsafe(9)
         cell.run_admin("accounts", "create", "--email", ACCOUNT, "--password-stdin", stdin=password)
+        if options.check_alerts:
+            targets = [f"{cell.addresses[host]}:{cell.ports['metrics']}" for host in (*NODES, PROXY)]
+            alerts = list_active_alerts(targets, rounds=15)
+            print(f"{len(alerts)} alerts are firing or pending")
+            return "\n".join(alerts) or None
         print(describe_cell(cell, password), flush=True)
         signal.pause()
     except CellFailure as error:

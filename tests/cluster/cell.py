@@ -25,6 +25,7 @@ import psutil
 import psycopg2
 from etc.cluster.generate import TEMPLATES, generate_files, issue_certificate
 
+from tests.cluster.programs import find_postgres_programs
 from tests.faults.network_hosts import NetworkHosts
 from tests.support.programs import BIN, CHECKOUT, environment
 
@@ -39,31 +40,10 @@ START_TIMEOUT: Final = 180.0
 UNPRIVILEGED: Final = 65534
 _LOOPBACK_SUBNET: Final = "127.0.0"
 _WEED_SERVICES: Final = ("master", "volume", "filer", "s3")
-_INSTALLATION: Final = {
-    "etcd": "apt-get install etcd-server",
-    "patroni": "apt-get install patroni python3-etcd",
-    "openssl": "apt-get install openssl",
-    "weed": "micromamba create -p ~/weed -c conda-forge seaweedfs, and add ~/weed/bin to PATH",
-}
 
 
 class CellFailure(Exception):
     """Raised when a part of the cell does not start, or a command fails."""
-
-
-def find_postgres_programs() -> Path | None:
-    """Return the folder with PostgreSQL's programs: Debian's newest, or that of the `pg_ctl` in PATH."""
-    found = sorted(Path("/usr/lib/postgresql").glob("*/bin/pg_ctl"), key=lambda path: float(path.parts[-3]))
-    program = found[-1] if found else shutil.which("pg_ctl")
-    return Path(program).resolve().parent if program else None
-
-
-def list_missing_programs() -> list[str]:
-    """Return a line for each program that is not installed, with the way to get it."""
-    missing = {name: way for name, way in _INSTALLATION.items() if not shutil.which(name)}
-    if find_postgres_programs() is None:
-        missing["PostgreSQL"] = "apt-get install postgresql"
-    return [f"{name} is missing: {way}" for name, way in missing.items()]
 
 
 def choose_etcd_api() -> str:

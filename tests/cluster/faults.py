@@ -26,10 +26,10 @@ from tests.cluster.cell import (
     CellFailure,
     LocalCell,
     find_unused_first_port,
-    list_missing_programs,
 )
 from tests.cluster.fault_kinds import FAULTS, FaultScene
 from tests.cluster.mail_load import PASSWORD, AccountLoad
+from tests.cluster.programs import list_missing_programs
 from tests.cluster.second_cell import AccountMover, SecondCell
 from tests.faults.network_hosts import NetworkHosts, can_create_hosts
 

@@ -10,7 +10,7 @@ from etc.cluster.generate import TEMPLATES, generate_files
 from twisted.trial import unittest
 
 from sora.config.load import parse_configuration
-from tests.cluster.cell import list_missing_programs
+from tests.cluster.programs import list_missing_programs
 from tests.cluster.mail_load import AccountRecord, StoredLetter
 from tests.support.needs import require
 

@@ -200,6 +200,7 @@ def list_backends(servers: "ProxyListeners", _: NoDetails) -> list[requests.Back
             "state": "drained" if backend.is_draining else backend.state.name.lower(),
             "connections": backend.connections,
             "trouble": backend.trouble,
+            "pools": pool.list_pool_names(backend),
         }
         for proxy, pool in servers.pools.items()
         for backend in pool.all_backends

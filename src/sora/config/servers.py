@@ -508,6 +508,11 @@ class ServerSection:
         return parse_address(self.addr)
 
     @property
+    def counting_name(self) -> str:
+        """The name under which nodes add up a user's connections. A proxy must not add those of its backends."""
+        return f"{self.name} (proxy)" if self.type in PROXIES else self.name
+
+    @property
     def backend_addresses(self) -> list[tuple[str, int | None]]:
         """The servers behind it: hosts in small letters, and ports if they are named."""
         addresses = []

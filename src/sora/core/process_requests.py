@@ -5,7 +5,7 @@ the details and the name. Servers and nodes of earlier versions read it too, so 
 """
 
 from collections.abc import Mapping
-from typing import Any, Final, Generic, TypedDict, TypeVar, cast
+from typing import Any, Final, Generic, NotRequired, TypedDict, TypeVar, cast
 
 D = TypeVar("D", bound=Mapping[str, object])
 A = TypeVar("A")
@@ -256,6 +256,8 @@ class BackendFigures(TypedDict):
     state: str
     connections: int
     trouble: str
+    pools: NotRequired[list[str]]
+    """Servers before 1.3 do not name them."""
 
 
 class UserChoice(TypedDict):

@@ -7,8 +7,14 @@ import click
 
 from sora.admin.audit_rules import RECORDED_TEXT, reads_only
 from sora.admin.invocation import Invocation, pass_invocation
-from sora.admin.terminal import json_option, print_json, print_text
-from sora.administration.operations.proxies import drain_backend, list_backends, maintain_backend, undrain_backend
+from sora.admin.terminal import json_option, print_json, print_note, print_text
+from sora.administration.operations.proxies import (
+    DrainResult,
+    drain_backend,
+    list_backends,
+    maintain_backend,
+    undrain_backend,
+)
 
 _ROW_FORMAT: Final = "{proxy:20} {backend:30} {state:8} {connections:>11}  {trouble}"
 _backend_argument = click.argument("backend", metavar="HOST[:PORT]", type=RECORDED_TEXT)
@@ -43,8 +49,9 @@ def list_backends_(invocation: Invocation, as_json: bool) -> None:
 @pass_invocation
 def drain(invocation: Invocation, backend: str) -> None:
     """Send no new users to a backend. Existing connections stay."""
-    invocation.call_proxies(drain_backend, backend=backend)
+    done = invocation.call_proxies(drain_backend, backend=backend)
     print_text(f"{backend} gets no new users")
+    _warn_of_full_stop(done)
 
 
 @backends.command()
@@ -54,6 +61,7 @@ def maintenance(invocation: Invocation, backend: str) -> None:
     """Send no new users to a backend, and move its users to others."""
     done = invocation.call_proxies(maintain_backend, backend=backend)
     print_text(f"{backend} gets no new users; {done.connections} connections are being ended")
+    _warn_of_full_stop(done)
 
 
 @backends.command()
@@ -63,3 +71,11 @@ def undrain(invocation: Invocation, backend: str) -> None:
     """Use a backend again."""
     invocation.call_proxies(undrain_backend, backend=backend)
     print_text(f"{backend} serves again")
+
+
+def _warn_of_full_stop(done: DrainResult) -> None:
+    if done.unserved_proxies:
+        print_note(
+            f"warning: no backend is left for {', '.join(done.unserved_proxies)}, so sign-ins fail and mail waits;"
+            " `sora-admin backends undrain HOST` puts one back"
+        )

@@ -88,7 +88,7 @@ def kick(invocation: Invocation, /, *, user: str | None, peer: str | None, yes: 
     call = invocation.call if _needs_database(invocation, user) else invocation.call_server
     done = call(kick_connections, email=user, address=peer, **further)
     if user is not None and not invocation.reaches_accounts:
-        print_text(f"{done.connections} connections of {user} through this proxy are being ended")
+        print_text(f"{done.connections} connections of {user} are being ended")
         print_note("to end also its webmail sessions, and connections under its aliases, run this on a backend")
     elif done.email is not None and peer is None and not any(further.values()):
         print_text(f"connections of {done.email} are being ended")

@@ -1,6 +1,7 @@
 """Operations that list and end the connections of users, on all nodes of the cluster."""
 
 from collections import Counter
+from contextlib import suppress
 from typing import Any, cast
 
 import attrs
@@ -9,7 +10,7 @@ from sora.administration.caller import AdministrationCaller
 from sora.administration.operations.throttle import NETWORK
 from sora.administration.parameters import ADDRESS, PAGE_SIZE_DEFAULT, OneAccount
 from sora.auth.usable_credentials import PROTOCOLS
-from sora.core.errors import Temporary
+from sora.core.errors import SoraError, Temporary
 from sora.core.process_requests import (
     ASK_OTHER_NODES,
     CONNECTIONS_COUNT,
@@ -152,7 +153,11 @@ class ConnectionStats:
 @OPERATIONS.add("GET", "/connections/stats")
 async def get_connection_stats(caller: AdministrationCaller, command: NoParameters) -> ConnectionStats:
     """Count the connections to all nodes with a signed-in user."""
-    answers, missing = await _ask_all_nodes(caller, CONNECTIONS_COUNT, _make_filters(caller))
+    return await _count_connections(caller, _make_filters(caller))
+
+
+async def _count_connections(caller: AdministrationCaller, filters: ConnectionFilter) -> ConnectionStats:
+    answers, missing = await _ask_all_nodes(caller, CONNECTIONS_COUNT, filters)
     sums = sum((Counter(answer) for _, answer in answers), Counter[str]())
     # A client counts at its proxy and at its backend, unless one of them is outside the cluster.
     counted = {name: max(sums[name], sums[f"{name}_proxy"]) for name in MAIL_PROTOCOLS}
@@ -173,7 +178,7 @@ class Kick:
 
 @attrs.frozen
 class KickResult:
-    """The account whose connections end, and their number on the server that answers."""
+    """The account whose connections end, and their number on the nodes that answer."""
 
     email: str | None
     connections: int
@@ -190,12 +195,17 @@ async def kick_connections(caller: AdministrationCaller, command: Kick) -> KickR
     further = {"protocol": command.protocol, "network": command.address, "session": command.session}
     everywhere = row is not None and not any(further.values())
     name = email if row is None else row.address
+    filters, in_cluster = _make_filters(caller, name=name, **further), 0
+    if caller.services.configured.features.get("cluster"):
+        # Other nodes hear of the request by gossip, and send no answer.
+        with suppress(SoraError):
+            in_cluster = (await _count_connections(caller, filters)).total_connections
     try:
-        ended = await caller.services.ask_processes(CONNECTIONS_KICK, _make_filters(caller, name=name, **further))
+        ended = await caller.services.ask_processes(CONNECTIONS_KICK, filters)
     except Temporary:
         if not everywhere:
             raise
         ended = []
     if row is not None and everywhere:
         await caller.services.store.accounts.disconnect(row.id)
-    return KickResult(name, sum(count or 0 for count in ended))
+    return KickResult(name, max(in_cluster, sum(count or 0 for count in ended)))

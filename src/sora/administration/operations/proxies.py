@@ -123,7 +123,21 @@ async def list_backends(caller: AdministrationCaller, command: NoParameters) -> 
             merged["connections"] += backend["connections"]
             if backend["state"] != "serves":
                 merged["state"], merged["trouble"] = backend["state"], backend["trouble"]
-    return ServersBehind(tuple(ServerBehind(**backend) for backend in merged_backends.values()))
+    return ServersBehind(
+        tuple(
+            ServerBehind(row["proxy"], row["backend"], row["state"], row["connections"], row["trouble"])
+            for row in merged_backends.values()
+        )
+    )
+
+
+async def _list_unserved_proxies(caller: AdministrationCaller) -> tuple[str, ...]:
+    is_served: dict[str, bool] = {}
+    for answer in await caller.services.ask_processes(BACKENDS_LIST, NoDetails()):
+        for row in answer or ():
+            for name in [f"{row['proxy']} (pool {pool})" for pool in row.get("pools", ())] or [row["proxy"]]:
+                is_served[name] = is_served.get(name) or row["state"] in ("serves", "degraded")
+    return tuple(name for name in is_served if not is_served[name])
 
 
 @attrs.frozen
@@ -136,13 +150,15 @@ class DrainResult:
     """The number of connections that will be closed."""
 
     connections: int
+    unserved_proxies: tuple[str, ...] = ()
+    """The proxies, or their pools, that have no working backend left."""
 
 
 @OPERATIONS.add("POST", "/proxy/backends/{backend}/drain", in_domain=False, also_recorded_as=("backends drain",))
 async def drain_backend(caller: AdministrationCaller, command: OneBackend) -> DrainResult:
     """Send no new users to a backend. Existing connections stay."""
     await caller.services.ask_processes(BACKENDS_DRAIN, BackendChoice(backend=command.backend))
-    return DrainResult(0)
+    return DrainResult(0, await _list_unserved_proxies(caller))
 
 
 @OPERATIONS.add(
@@ -151,11 +167,11 @@ async def drain_backend(caller: AdministrationCaller, command: OneBackend) -> Dr
 async def maintain_backend(caller: AdministrationCaller, command: OneBackend) -> DrainResult:
     """Send no new users to a backend, and move its users to others."""
     ended = await caller.services.ask_processes(BACKENDS_MAINTENANCE, BackendChoice(backend=command.backend))
-    return DrainResult(sum(count or 0 for count in ended))
+    return DrainResult(sum(count or 0 for count in ended), await _list_unserved_proxies(caller))
 
 
 @OPERATIONS.add("POST", "/proxy/backends/{backend}/undrain", in_domain=False, also_recorded_as=("backends undrain",))
 async def undrain_backend(caller: AdministrationCaller, command: OneBackend) -> DrainResult:
     """Use a backend again."""
     await caller.services.ask_processes(BACKENDS_UNDRAIN, BackendChoice(backend=command.backend))
-    return DrainResult(0)
+    return DrainResult(0, await _list_unserved_proxies(caller))

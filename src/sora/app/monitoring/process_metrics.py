@@ -14,7 +14,7 @@ from sora.config.model import Configuration
 from sora.config.servers import MAIL
 from sora.embedded.postgres import find_data_directory
 from sora.observe import metrics, server_metrics, storage_metrics
-from sora.observe.meters import Snapshot, set_total
+from sora.observe.meters import Series, Snapshot, set_total
 from sora.observe.tenant_metrics import TENANTS
 
 if TYPE_CHECKING:
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
+_FEED_SERIES: Final = Series("sora_feed_connected", "sora_feed_connected")
 _MEMORY_FILE: Final = Path("/proc/self/statm")
 _DESCRIPTOR_DIRECTORY: Final = Path("/proc/self/fd")
 
@@ -130,7 +131,11 @@ async def read_process_metrics(
         update_storage_metrics(storage)
     if servers is not None:
         update_listener_metrics(servers)
-    return await run_scrape_step(reactor, metrics.REGISTRY.take_snapshot)
+    snapshot = await run_scrape_step(reactor, metrics.REGISTRY.take_snapshot)
+    if storage is None:
+        # A proxy without a database has no feed that it could lose.
+        del snapshot[_FEED_SERIES]
+    return snapshot
 
 
 async def run_scrape_step(reactor: Reactor, step: Callable[[], T]) -> T:

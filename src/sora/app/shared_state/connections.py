@@ -84,7 +84,7 @@ class ConnectionTally:
 
         `count_nodes` returns the number of other nodes.
         """
-        self._servers = servers
+        self._servers = {server.counting_name: server for server in servers.values()}
         self._publish_fact = publish_fact
         self._forward_counts = forward_counts
         self._count_nodes = count_nodes

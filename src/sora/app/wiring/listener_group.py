@@ -175,7 +175,7 @@ class ListenerGroup:
             max_connections_per_user=server.max_connections_per_user,
             max_connections_per_user_per_ip=server.max_connections_per_user_per_ip,
             rules=self._make_throttle_rules(server),
-            server=server.name,
+            server=server.counting_name,
             remote_counts=self.remote_counts,
             for_all_cells=verifies_for_others(server),
         )

@@ -69,10 +69,11 @@ class RemoteUserLookup:
 
     async def look_up(self, user: str, peer: str) -> LookupAnswer:
         """Return where a user belongs. Raises `AuthenticationFailed`, `NoBackendAvailable`."""
-        expires_at, location = self._cached_answers.get(user, (0.0, LookupAnswer()))
+        url = self._make_url(user, peer)
+        expires_at, location = self._cached_answers.get(url, (0.0, LookupAnswer()))
         if self.clock() >= expires_at:
             LOOKUP_CACHE_MISSES.inc()
-            location = await self._ask_once(user, peer)
+            location = await self._ask_once(user, url)
         else:
             LOOKUP_CACHE_HITS.inc()
         if location.is_refused:
@@ -84,32 +85,35 @@ class RemoteUserLookup:
         """The number of cached answers."""
         return len(self._cached_answers)
 
-    def forget(self, user: str) -> None:
+    def forget(self, user: str, peer: str) -> None:
         """Drop a cached answer, because the backend that it names did not serve the user."""
-        self._cached_answers.pop(user, None)
+        self._cached_answers.pop(self._make_url(user, peer), None)
 
-    def _ask_once(self, user: str, peer: str) -> "Deferred[LookupAnswer]":
+    def _make_url(self, user: str, peer: str) -> str:
+        """Return the question. Answers are cached by it, because they may depend on the client's address."""
+        values = {"$email": user, "$ip": peer}
+        return URL_PLACEHOLDER.sub(lambda found: quote(values[found[0]], safe=""), self.url)
+
+    def _ask_once(self, user: str, url: str) -> "Deferred[LookupAnswer]":
         """Ask the service once for all equal questions at the same time."""
-        once = self._pending.get(user)
+        once = self._pending.get(url)
         if once is None:
-            once = self._pending[user] = aio.SharedResult()
+            once = self._pending[url] = aio.SharedResult()
             answer = once.wait()
 
             def answered(result: Any) -> None:
-                del self._pending[user]
+                del self._pending[url]
                 if isinstance(result, LookupAnswer):
                     once.fire(result)
                 else:
                     once.fail(result)
 
-            aio.start(self._ask_service(user, peer)).addBoth(answered)
+            aio.start(self._ask_service(user, url)).addBoth(answered)
             return answer
         LOOKUPS_JOINED.inc()
         return once.wait()
 
-    async def _ask_service(self, user: str, peer: str) -> LookupAnswer:
-        values = {"$email": quote(user, safe=""), "$ip": quote(peer, safe="")}
-        url = URL_PLACEHOLDER.sub(lambda found: values[found[0]], self.url)
+    async def _ask_service(self, user: str, url: str) -> LookupAnswer:
         began, result = self.clock(), "transient_error_rejected"
         try:
             status, answer = await self.documents.fetch_answer(url, token=self.token)
@@ -124,8 +128,8 @@ class RemoteUserLookup:
             LOOKUPS.labels(self.protocol, result).inc()
             LOOKUP_SECONDS.labels(self.protocol, result).observe(self.clock() - began)
         now = self.clock()
-        self._cached_answers.pop(user, None)
-        self._cached_answers[user] = (
+        self._cached_answers.pop(url, None)
+        self._cached_answers[url] = (
             now + (self.positive_ttl if location.host or location.pool else self.negative_ttl),
             location,
         )

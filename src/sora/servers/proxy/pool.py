@@ -158,6 +158,10 @@ class BackendPool:
         """All backends that users may have been sent to."""
         return list(dict.fromkeys((*self.backends, *self._options_by_backend, *self._extra_backends.values())))
 
+    def list_pool_names(self, backend: Backend) -> list[str]:
+        """Return the names of the pools of `[[pool]]` that have a backend."""
+        return [name for name, backends in self._named_pools.items() if backend in backends]
+
     @property
     def has_cells(self) -> bool:
         """Whether the cell directory chooses the pool of each user."""
@@ -384,7 +388,7 @@ class BackendPool:
                     break
                 await aio.sleep(self._reactor, RETRY_DELAY)
         if self._lookup is not None:
-            self._lookup.forget(user)
+            self._lookup.forget(user, origin.address)
         raise NoBackendAvailable(NO_BACKEND_TEXT)
 
     def _take_spare(self, backend: Backend, origin: ForwardedOrigin) -> BackendConnection | None:
