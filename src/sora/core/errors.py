@@ -33,6 +33,12 @@ class DatabaseUnavailable(Temporary):
     """PostgreSQL cannot be reached, or has cancelled the statement."""
 
 
+class DatabaseEmpty(DatabaseUnavailable):
+    """The database has no account. It may stand in for one whose disk is not mounted."""
+
+    code = DatabaseUnavailable.code
+
+
 class CommitUnknown(Temporary):
     """The answer to COMMIT was lost, so the change may or may not have been saved."""
 

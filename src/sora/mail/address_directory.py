@@ -211,6 +211,11 @@ class AddressDirectory:
 
     async def find_domain(self, written: str) -> str | None:
         """Return the canonical form of a domain in which an account has an address, or None."""
+        if (name := await self._find_served_domain(written)) is None:
+            await self._accounts.require_accounts()
+        return name
+
+    async def _find_served_domain(self, written: str) -> str | None:
         try:
             name = addresses.normalize_domain_name(written)
         except AddressInvalid:
@@ -224,7 +229,7 @@ class AddressDirectory:
         """
         if written.startswith('"') and '"@' in written:
             return written
-        return written if "@" in written and await self.find_domain(written.rpartition("@")[2]) else None
+        return written if "@" in written and await self._find_served_domain(written.rpartition("@")[2]) else None
 
     async def _find_target(self, written: str) -> "DeliveryTarget | None":
         (outcome,) = await self._resolve([written])

@@ -51,6 +51,10 @@ class LookupWrapper:
         """Pass the question on."""
         return self.lookup.list_senders(owner, only)
 
+    def require_accounts(self) -> Deferred[None]:
+        """Pass the question on."""
+        return self.lookup.require_accounts()
+
     def check_addresses(self) -> Deferred[None]:
         """Pass the question on."""
         return self.lookup.check_addresses()

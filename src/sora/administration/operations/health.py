@@ -13,7 +13,7 @@ from pathlib import Path
 import attrs
 
 from sora.administration.caller import AdministrationCaller, ConfiguredServer
-from sora.core.errors import SoraError, Temporary
+from sora.core.errors import DatabaseEmpty, SoraError, Temporary
 from sora.core.process_requests import CLUSTER_STATUS, SIGN_IN_QUEUE, NodeStatus, NoDetails, describe_cluster
 from sora.recovery.states import LAG_MAX, DatabaseState, explain_state, find_state
 from sora.rest.operation import NoParameters, OperationList, path
@@ -101,6 +101,10 @@ class Overview:
 async def _check_database(caller: AdministrationCaller) -> tuple[Status, str]:
     started = caller.services.clock.seconds()
     await caller.services.store.accounts.list_accounts(limit=1)
+    try:
+        await caller.services.store.accounts.require_accounts()
+    except DatabaseEmpty as error:
+        return Status.DEGRADED, str(error)
     return Status.HEALTHY, f"the database answers in {(caller.services.clock.seconds() - started) * 1000:.1f} ms"
 
 

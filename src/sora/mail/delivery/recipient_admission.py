@@ -52,6 +52,8 @@ class RecipientAdmission:
         rooms = await self._lookup.read_rooms(address.account_candidates)
         room = next((room for name in address.account_candidates if (room := rooms.get(name)) is not None), None)
         if room is None:
+            if self._refuse_unknown:
+                await self._lookup.require_accounts()
             if rooms and self._refuse_unknown:
                 raise NoSuchAccount("no such user here")
         elif room.filtered:

@@ -44,6 +44,8 @@ async def resolve_recipients(accounts: AddressLookup, written: Sequence[str]) ->
                 rows[recipient.account_candidates[0]] = cached
     try:
         rows |= await accounts.find_recipients(list(uncached_addresses)) if uncached_addresses else {}
+        if uncached_addresses and not rows:
+            await accounts.require_accounts()
     except CancelledError:
         raise
     except SoraError as error:

@@ -347,6 +347,9 @@ class AddressLookup(Protocol):
         They ascend, and include the members of groups. `only`: ask about this one account.
         """
 
+    def require_accounts(self) -> "Deferred[None]":
+        """Raise `DatabaseEmpty` if no address may be called unknown. Whatever refuses mail for one asks this first."""
+
     def check_addresses(self) -> "Deferred[None]":
         """Raise `AddressPassesOn` while the database may be an old copy, in which addresses have former holders."""
 

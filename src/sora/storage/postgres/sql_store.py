@@ -33,6 +33,8 @@ class StoragePolicy:
     """The percentage of a quota by which copies in the trash may exceed it."""
     audit_mail: bool = True
     """Whether the audit trail records deleted and moved messages."""
+    needs_accounts: bool = False
+    """Whether mail waits while there is no account. A cell and the database of a user directory may be empty."""
     texts: TextPolicy = attrs.Factory(TextPolicy)
 
     def make_quota_parameters(self) -> dict[str, int | None]:

@@ -10,7 +10,7 @@ import attrs
 from twisted.internet.defer import Deferred, succeed
 
 from sora.aio import returns_deferred
-from sora.core.errors import NoSuchAccount
+from sora.core.errors import DatabaseEmpty, NoSuchAccount
 from sora.core.events import get_account_feed_id
 from sora.core.ids import AccountId, PermanentId
 from sora.core.organisation_states import format_states
@@ -48,6 +48,7 @@ coalesce((SELECT {IS_SERVED_DOMAIN} FROM domains AS n JOIN organisations AS o ON
            WHERE n.domain = split_part({{}}, '@', -1) COLLATE "C"), true)
 """
 WARM_UP_STATEMENTS: Final = ((LOGIN_LOOKUP.for_one, {"address": ""}),)
+_ANY_ACCOUNT: Final = SqlStatement("SELECT id FROM accounts WHERE id > 0 LIMIT 1")
 _SALT_KEY: Final = SqlStatement("SELECT value FROM keys WHERE name = 'scram salts'")
 ACCOUNT_ROWS: Final = """
 SELECT x.id, p.address,
@@ -140,6 +141,8 @@ class DatabaseLookup:
     def __init__(self, database: DatabaseClient, policy: StoragePolicy) -> None:
         self._database = database
         self._defaults = attrs.asdict(policy.quota)
+        self._needs_accounts = policy.needs_accounts
+        self._connections_with_accounts = -1
         reactor = database.pool.reactor
         self._logins: RequestBatcher[str, LoginAccount | None] = RequestBatcher(
             self._send_logins, reactor=reactor, in_flight_max=2, count_max=_LOGINS_MAX
@@ -224,6 +227,15 @@ class DatabaseLookup:
     @returns_deferred
     async def list_senders(self, owner: AccountId, only: AccountId | None = None) -> list[str]:
         return [row[0] for row in await self._database.fetch(_SENDERS, {"owner": owner, "only": only})]
+
+    @returns_deferred
+    async def require_accounts(self) -> None:
+        # Each new connection may lead to another database.
+        connections = self._database.pool.counters.connected
+        if self._needs_accounts and connections != self._connections_with_accounts:
+            if not await self._database.fetch(_ANY_ACCOUNT):
+                raise DatabaseEmpty("the database has no account, so all mail is deferred")
+            self._connections_with_accounts = connections
 
     def check_addresses(self) -> "Deferred[None]":
         return succeed(None)
