@@ -114,7 +114,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Outgoing mail has waited for {{ $value | humanizeDuration }}."
-          action: "sora-admin relay list shows it and why; sora-admin relay retry --all sends it now."
+          action: "sora-admin relay list shows it and why; it leaves by itself once that is corrected."
 
       - alert: SoraRelayFails
         expr: sora_relay_paused == 1
@@ -132,7 +132,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The relay refuses all outgoing mail of {{ $labels.instance }}; its senders are told."
-          action: "sora-admin relay list --status failed has the answers. Let the relay accept mail from this host, then run sora-admin relay retry --all."
+          action: "sora-admin relay list --status failed has the answers. Let the relay accept mail from this host. The senders may have written anew, so ask them before sora-admin relay retry ID."
 
       - alert: SoraJobsFail
         expr: increase(sora_job_failures_total[30m]) > 10

@@ -417,6 +417,12 @@ class BackupSection:
     follow: bool = setting(
         BOOLEAN, True, "Once that place has a backup, copy the journal and new bodies there all the time."
     )
+    timeout: float = setting(
+        in_range(DURATION, 0.1),
+        30.0,
+        "How long a directory may give no answer, as while its disk spins up. A backup or restore that has begun waits"
+        " 20 times as long.",
+    )
     verify_days: int | None = setting(
         integer(1, 365),
         None,

@@ -65,6 +65,8 @@ class ItemGuard:
         self._objects = objects
         self._reported: dict[str, float] = {}
         """The items that `report` has recorded, with the time until which they are remembered."""
+        self._inherited: set[str] | None = None
+        """The items that were stuck when this process began. None until they are read."""
 
     # ------------------------------------------------------------ items that the guard delays
 
@@ -140,10 +142,17 @@ class ItemGuard:
         return True
 
     async def withdraw(self, item: str) -> None:
-        """End this process's report of an item that is done, and never fail. Those of other processes expire."""
-        if self._reported.pop(item, None) is not None:
-            with suppress(SoraError):
+        """End the report of an item that is done, also one from before a restart, and never fail.
+
+        A node at which the item still fails reports it again.
+        """
+        with suppress(SoraError):
+            if self._inherited is None:
+                self._inherited = set(await self._stuck.list_items(self._job))
+            if item in self._reported or item in self._inherited:
                 await self.forget([item])
+                self._reported.pop(item, None)
+                self._inherited.discard(item)
 
     # ------------------------------------------------------------ both
 

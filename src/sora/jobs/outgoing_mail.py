@@ -537,11 +537,14 @@ class OutgoingMailSender(BackgroundWorker):
         """End a pause of the relay after an answer."""
         if mail.reason in TRAINING_REASONS:
             return
+        # The record of an outage may be from before a restart.
+        may_have_record = self._outage or self._answered_at < 0
         self._answered_at = self._clock.seconds()
         if self._outage:
             self._outage, self._resume_at = 0, 0.0
             metrics.RELAY_PAUSED.set(0)
             log.info("the relay answers again: outgoing mail is sent", event="relay-back")
+        if may_have_record:
             await self._record_outcome(mail, "mark_success", lambda: self._outbox.record_relay_state(None))
 
     async def _postpone_message(
@@ -651,3 +654,6 @@ def _update_metrics(backlog: QueueBacklog) -> None:
     metrics.RELAY_QUEUE.labels("processing").set(backlog.processing)
     metrics.RELAY_QUEUE.labels("failed").set(backlog.failed)
     metrics.RELAY_OLDEST.set(backlog.oldest)
+    if not (backlog.pending or backlog.processing):
+        # Another node may have sent the last message, and then nothing here tries the relay again.
+        metrics.RELAY_PAUSED.set(0)

@@ -20,7 +20,7 @@ from sora.observe import metrics
 from sora.storage.interfaces.clock import DatabaseClock
 from sora.storage.interfaces.mail_store import ChangeFeed
 from sora.storage.interfaces.objects import ObjectStore
-from sora.storage.interfaces.stuck_items import StuckItemStore
+from sora.storage.interfaces.stuck_items import ALL_WORK, StuckItemStore
 from sora.storage.requester import set_job_requester
 
 log = Logger()
@@ -31,8 +31,6 @@ _PAUSE: Final = 2.0
 """Seconds after which a job that may not run asks again."""
 SLEEP_TIME: Final = 60.0
 """Seconds after which a sleeping job looks for work by itself, so that a lost notice only delays it."""
-ALL_WORK: Final = "all work"
-"""The stuck item that stands for a job whose rounds fail."""
 _STUCK_FROM: Final = 3
 """Failed rounds in a row from which the whole job counts as stuck."""
 

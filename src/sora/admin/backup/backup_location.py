@@ -2,9 +2,11 @@
 
 import os
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from sora import aio
 from sora.admin.terminal import print_note
 from sora.app.wiring.backups import BUCKET_SCHEME, make_repository, open_backup_bucket, split_bucket
 from sora.app.wiring.closers import Closers
@@ -15,7 +17,13 @@ from sora.core.errors import ConfigurationInvalid
 from sora.recovery.backup.repository import BackupRepository
 from sora.recovery.errors import BackupFailed
 from sora.storage.disk.file_writing import inherit_owner
-from sora.storage.disk.object_store import DirectoryObjectStore, find_link_in_store, find_store_owner, hand_over_store
+from sora.storage.disk.object_store import (
+    DirectoryObjectStore,
+    DirectorySilent,
+    find_link_in_store,
+    find_store_owner,
+    hand_over_store,
+)
 from sora.storage.disk.root_access import open_folder_safely
 from sora.storage.interfaces.objects import ObjectStore
 
@@ -26,6 +34,8 @@ if TYPE_CHECKING:
 FILE_SYSTEM_TABLE: Final = Path("/etc/fstab")
 PLACE_MARK: Final = "objects/format"
 """The file by which backups are recognised in a directory with other data."""
+_COMMAND_PATIENCE: Final = 20
+"""The factor for `backup.timeout` in a command, which has no next round, and deletes many files in one operation."""
 
 
 def open_mail_objects(configuration: Configuration, reactor: "Reactor", closers: Closers) -> ObjectStore:
@@ -55,6 +65,19 @@ def _require_mounted(path: Path) -> None:
         raise BackupFailed(f"{path} is on {mount_point}, which {FILE_SYSTEM_TABLE} names and which is not mounted")
 
 
+async def wait_for_place(configuration: Configuration, place: str, reactor: "Reactor") -> None:
+    """Raise `DirectorySilent` if a directory hangs. The functions below would then block without a limit."""
+
+    def ask_file_system() -> None:
+        # Unlike the attributes of files, the free space of a share comes from no cache.
+        with suppress(OSError):
+            os.statvfs(place)
+
+    if not place.startswith(BUCKET_SCHEME):
+        asking = aio.run_in_own_thread(reactor, ask_file_system)
+        await aio.timeout(asking, configuration.backup.timeout, reactor, partial(DirectorySilent, place))
+
+
 def open_place(configuration: Configuration, place: str, reactor: "Reactor", closers: Closers) -> BackupRepository:
     """Return the repository in a normalized place, not yet opened. Raises `ConfigurationInvalid`."""
     configuration.require_references("backup")
@@ -72,7 +95,8 @@ def open_place(configuration: Configuration, place: str, reactor: "Reactor", clo
             # Root may have copied backups into the directory. If this fails, reading them reports the reason.
             with suppress(OSError), open_folder_safely(Path(place)) as folder:
                 hand_over_store(folder, owner)
-        directory = DirectoryObjectStore(Path(place), reactor=reactor, owner=owner, title=place)
+        timeout = _COMMAND_PATIENCE * configuration.backup.timeout
+        directory = DirectoryObjectStore(Path(place), reactor=reactor, owner=owner, title=place, timeout=timeout)
         closers.append(directory.close)
         return make_repository(configuration, directory, reactor)
     return make_repository(

@@ -108,7 +108,13 @@ async def _make_backup(
 ) -> dict[str, Any]:
     """Make a backup, and return what the command prints as JSON, and `warnings`."""
     from sora import aio
-    from sora.admin.backup.backup_location import explain_emptied_place, open_mail_objects, open_place, prepare_place
+    from sora.admin.backup.backup_location import (
+        explain_emptied_place,
+        open_mail_objects,
+        open_place,
+        prepare_place,
+        wait_for_place,
+    )
     from sora.admin.backup.host_files import collect_host_files
     from sora.app.wiring.backups import BUCKET_SCHEME
     from sora.app.wiring.storage import open_for_administration
@@ -134,6 +140,7 @@ async def _make_backup(
     database = await pin_primary(storage.database, reactor)
     history = await aio.run_in_thread(reactor, reactor.getThreadPool(), read_history, database)
     had_backups = not new_place and location in {earlier_location.rstrip("/") for earlier_location in history.places}
+    await wait_for_place(configuration, location, reactor)
     prepare_place(configuration, location, must_exist=had_backups)
     repository = open_place(configuration, location, reactor, closers)
     if had_backups and await repository.is_empty():

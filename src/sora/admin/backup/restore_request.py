@@ -40,10 +40,11 @@ class OpenBackups:
     repository: "BackupRepository" = attrs.field(init=False)
 
     async def open_place(self) -> None:
-        from sora.admin.backup.backup_location import find_place_nearby, open_place
+        from sora.admin.backup.backup_location import find_place_nearby, open_place, wait_for_place
         from sora.recovery.errors import BackupFailed
 
         location = choose_place(self.configuration, self.place, "--from")
+        await wait_for_place(self.configuration, location, self.reactor)
         self.repository = open_place(self.configuration, location, self.reactor, self.closers)
         try:
             await self.repository.open()

@@ -212,6 +212,7 @@ async def examine_service(
         read_health=partial(read_health, configuration, reactor),
         query_dns=DnsClient(reactor, dns_server),
         host=HostProbe(),
-        run_in_thread=partial(aio.run_in_thread, reactor, reactor.getThreadPool()),
+        # The command must be able to end while a disk hangs.
+        run_in_thread=partial(aio.run_in_own_thread, reactor),
         clock=reactor,
     )

@@ -5,7 +5,7 @@
 import shutil
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from enum import Enum
 from http import HTTPStatus
 from pathlib import Path
@@ -124,11 +124,7 @@ async def _check_uploads(caller: AdministrationCaller) -> tuple[Status, str]:
 
 
 async def _check_jobs(caller: AdministrationCaller) -> tuple[Status, str]:
-    details = [
-        f"{work.job}: {work.count} stuck, such as {work.item} since {work.since.astimezone(UTC):%Y-%m-%d %H:%M} UTC: "
-        f"{work.error}"
-        for work in await caller.services.store.stuck_items.summarize()
-    ]
+    details = [work.describe() for work in await caller.services.store.stuck_items.summarize()]
     return (Status.DEGRADED, "; ".join(details)) if details else (Status.HEALTHY, "no item waits after a failure")
 
 

@@ -77,7 +77,11 @@ def _open_followed_place(
         return make_repository(configuration, open_backup_bucket(configuration, place, reactor, closers), reactor)
     # Only `sora-admin backup` begins a place, so nothing is written below a disk that is not mounted.
     directory = DirectoryObjectStore(
-        Path(place), reactor=reactor, is_in_use=lambda: succeed(True), title="the directory"
+        Path(place),
+        reactor=reactor,
+        is_in_use=lambda: succeed(True),
+        title="the directory",
+        timeout=configuration.backup.timeout,
     )
     closers.append(directory.close)
     return make_repository(configuration, directory, reactor)

@@ -45,6 +45,11 @@ class FailedCheck(DoctorFinding):
     """The error of a check that could not examine everything, so that further findings may be missing."""
 
 
+@attrs.frozen
+class UnmailedFinding(DoctorFinding):
+    """A finding that reports leave out, because it puts no mail at risk and a daily check has it too."""
+
+
 NO_DATABASE: Final = SkippedCheck(RemarkSeverity.INFO, "this host has no database that can be opened", "")
 ONLY_PROXIES: Final = SkippedCheck(RemarkSeverity.INFO, "this host runs only proxies: check that on a backend", "")
 

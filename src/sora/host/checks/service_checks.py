@@ -9,6 +9,7 @@ from typing import Final
 
 import attrs
 
+from sora import aio
 from sora.administration.operations.health import GIBIBYTE, SPACE_LOW, Status
 from sora.app.monitoring.health import DATABASE_SILENT, DATABASE_UNWRITABLE
 from sora.config.location import HOST_FILE
@@ -21,11 +22,12 @@ from sora.host.checks.examined_service import (
     DoctorFinding,
     ExaminedService,
     PartialCheck,
+    UnmailedFinding,
     make_error,
     make_warning,
     skip_check,
 )
-from sora.host.checks.host_probe import ServedCertificate, find_local_address
+from sora.host.checks.host_probe import DiskSpace, ServedCertificate, find_local_address
 from sora.host.configuration_check import RemarkSeverity, check_configuration, is_expiry_near
 from sora.host.setup.configuration import WEB_PORT
 from sora.host.setup.host import HostCommandFailed
@@ -35,7 +37,8 @@ from sora.host.setup.spam_filter import MILTER, MILTER_PORT
 from sora.host.setup.unit import BACKUP_SERVICE, BACKUPS
 from sora.host.setup.web_server import find_routes
 from sora.recovery.backup.loss_estimate import estimate_loss, make_backup_setup
-from sora.recovery.known_damage import REPAIR_ADVICE
+from sora.recovery.known_damage import BODY_ITEM, VERIFYING_JOB
+from sora.storage.interfaces.stuck_items import ALL_WORK, JOURNAL_JOB, StuckWork
 
 SMTP_PORT: Final = 25
 SUBMISSION_PORT: Final = 465
@@ -44,7 +47,9 @@ WAITING_TIME_MAX: Final = 3600.0
 """Seconds that outgoing mail may wait without a finding."""
 SPACE_OUT: Final = (0.03, 2 * GIBIBYTE)
 """Space is nearly used up if less than this part and less than this number of bytes are free."""
-_STORAGE_COMPONENTS: Final = ("database", "objects", "uploads", "jobs")
+_DISK_TIME_MAX: Final = 50.0
+"""Seconds to wait for a disk at most, because the timer gives the whole check a minute."""
+_STORAGE_COMPONENTS: Final = ("database", "objects", "uploads")
 """Components of the API's overview; other checks here look closer at the rest."""
 _SMARTHOST_STEP: Final = (
     "run `sora-admin quickstart DOMAIN --smarthost HOST:PORT --smarthost-user USER` with the right values"
@@ -97,15 +102,41 @@ async def check_storage(service: ExaminedService) -> list[DoctorFinding]:
         return [make_error(service.storage_problem, step)] if service.storage_problem else [NO_DATABASE]
     if service.is_on_proxy:
         return [ONLY_PROXIES]
-    overview = await service.read_health(service.storage)
-    repair = f"check the disk or bucket of the mail, and run {service.format_command('restore --bodies')}"
-    return [
-        (make_warning if part.status is Status.DEGRADED else make_error)(
-            f"{part.name}: {part.detail}", repair if REPAIR_ADVICE in part.detail else step
-        )
-        for part in overview.parts
-        if part.status is not Status.HEALTHY and part.name in _STORAGE_COMPONENTS
-    ]
+    parts = {part.name: part for part in (await service.read_health(service.storage)).parts}
+    findings = []
+    for part in (parts[name] for name in _STORAGE_COMPONENTS):
+        text = f"{part.name}: {part.detail}"
+        if part.status is Status.UNREACHABLE:
+            findings.append(make_error(text, step))
+        elif part.status is Status.DEGRADED and part.name == "database":
+            findings.append(make_error(text, _advise_on_empty_database(service)))
+        elif part.status is Status.DEGRADED:
+            findings.append(make_warning(text, step))
+    if parts["jobs"].status is Status.UNREACHABLE:
+        findings.append(make_error(f"jobs: {parts['jobs'].detail}", step))
+    elif parts["jobs"].status is Status.DEGRADED:
+        summary = await service.storage.store.stuck_items.summarize()
+        findings += [_judge_stuck_work(service, work, step) for work in summary]
+    return findings
+
+
+def _advise_on_empty_database(service: ExaminedService) -> str:
+    configuration = service.configuration
+    cure = "correct [database]" if configuration.database else f"mount the disk of {configuration.embedded.state}"
+    return (
+        f"if this host has had mail, stop the server, and {cure} or restore a backup; create an account only on a new"
+        " host, because mail for all other addresses is refused from then on"
+    )
+
+
+def _judge_stuck_work(service: ExaminedService, work: StuckWork, step: str) -> DoctorFinding:
+    if work.job == JOURNAL_JOB and work.item == ALL_WORK:
+        # A report needs the same text in two runs, and the error may name another object each time.
+        text = "the journal cannot be written, so the backups stand still, and large mail may be deferred"
+        return make_error(text, f"{step}; the last error was: {work.error}")
+    if work.job == VERIFYING_JOB and work.item.startswith(BODY_ITEM):
+        step = f"check the disk or bucket of the mail, and run {service.format_command('restore --bodies')}"
+    return make_warning(f"jobs: {work.describe()}", step)
 
 
 def check_attachments(service: ExaminedService) -> list[DoctorFinding]:
@@ -283,16 +314,25 @@ def _check_certificate(service: ExaminedService, certificate: ServedCertificate,
 # ------------------------------------------------------------ host
 
 
-def check_disk(service: ExaminedService) -> list[DoctorFinding]:
+async def check_disk(service: ExaminedService) -> list[DoctorFinding]:
     """Check the space for the database, for bodies, for Postfix's queue and for backups."""
     configuration = service.configuration
-    paths = [configuration.embedded.state, configuration.storage.objects, POSTFIX_QUEUE]
+    mail_paths = [path for path in (configuration.embedded.state, configuration.storage.objects, POSTFIX_QUEUE) if path]
     backups = configuration.backup.place or str(BACKUPS)
-    paths += [Path(backups)] if backups.startswith("/") else []
+    paths = [*mail_paths, Path(backups)] if backups.startswith("/") else mail_paths
     needed = FREE_SPACE_FACTOR * configuration.limits.message_max
     findings_by_device = {}
+    silent = []
     for path in paths:
-        space = service.host.measure_space(path) if path is not None else None
+        try:
+            space = await _measure_space(service, path)
+        except TimeoutError:
+            text, step = f"{path} does not answer", "check its disk, or start the server that shares it"
+            is_for_mail = path in mail_paths
+            silent.append(
+                make_error(text, step) if is_for_mail else UnmailedFinding(RemarkSeverity.WARNING, text, step)
+            )
+            continue
         if space is None or space.device in findings_by_device:
             continue
         step = f"add space, or free some as in operate/full-disk.md of the manual; `du -xh -d3 {path}` shows the use"
@@ -304,7 +344,18 @@ def check_disk(service: ExaminedService) -> list[DoctorFinding]:
         if space.lacks_inodes and space.device not in findings_by_device:
             step = f"enlarge the file system, or delete files; `du -x --inodes -d3 {path}` counts them"
             findings_by_device[space.device] = make_error(f"nearly all inodes are used at {path}", step)
-    return list(findings_by_device.values())
+    return [*findings_by_device.values(), *silent]
+
+
+async def _measure_space(service: ExaminedService, path: Path) -> DiskSpace | None:
+    """Raise `TimeoutError` if the disk does not answer."""
+
+    async def measure() -> DiskSpace | None:
+        space: DiskSpace | None = await service.run_in_thread(service.host.measure_space, path)
+        return space
+
+    seconds = min(service.configuration.backup.timeout, _DISK_TIME_MAX)
+    return await aio.timeout(aio.start(measure()), seconds, service.clock, TimeoutError)
 
 
 async def check_clock(service: ExaminedService) -> list[DoctorFinding]:
@@ -403,7 +454,7 @@ async def _check_outbox(service: ExaminedService) -> list[DoctorFinding]:
         if destination.failing_since is None:
             break
         if not destination.name:
-            step = f"start the server that [relay] names, then run {service.format_command('relay retry --all')}"
+            step = "start the server that [relay] names, or correct that section; the mail then leaves by itself"
             return [make_error(f"the relay accepts no mail: {destination.error}", step)]
         waited = now - destination.failing_since.timestamp()
         if waited > WAITING_TIME_MAX:

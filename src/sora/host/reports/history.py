@@ -19,7 +19,7 @@ from typing import Final
 
 import attrs
 
-from sora.host.checks.examined_service import DoctorFinding, FailedCheck, SkippedCheck
+from sora.host.checks.examined_service import DoctorFinding, FailedCheck, SkippedCheck, UnmailedFinding
 from sora.host.configuration_check import RemarkSeverity
 
 FREQUENT_CHECKS: Final = ("server", "storage", "replication", "ports", "relay", "disk")
@@ -103,6 +103,7 @@ class FindingHistory:
         """Record the results of a check. One that is not complete, is skipped or has failed solves nothing."""
         known = {(one.subject, one.severity): one for one in self.findings if one.check == check}
         present = {}
+        results = [result for result in results if not isinstance(result, UnmailedFinding)]
         for result in [result for result in results if result.severity is not RemarkSeverity.INFO][:FINDINGS_MAX]:
             finding = KnownFinding(
                 check=check,

@@ -35,8 +35,9 @@ from sora.recovery.journal.names import (
 from sora.recovery.journal.replay import JournalDamaged
 from sora.recovery.journal.signs import count_promised_periods
 from sora.recovery.states import Activity, find_state, is_allowed
-from sora.storage.disk.object_store import DirectoryMissing
+from sora.storage.disk.object_store import DirectoryMissing, DirectorySilent
 from sora.storage.held_lease import hold_lease
+from sora.storage.interfaces.holds import CopyObstacle
 from sora.storage.interfaces.objects import BucketFull, ObjectStore, iterate_object_pages
 from sora.storage.postgres.maintenance.backups import FollowingTarget
 from sora.storage.postgres.store import PostgresStore
@@ -63,7 +64,7 @@ def _explain_failure(error: SoraError) -> str:
         return "no space is left"
     if isinstance(error, DirectoryMissing):
         return "a directory is empty or absent: mount its disk"
-    return str(error)
+    return CopyObstacle.NO_ANSWER.value if isinstance(error, DirectorySilent) else str(error)
 
 
 def _read_page(page: list[tuple[str, int, float]], last: JournalPosition) -> list[tuple[SegmentName, int]]:
@@ -119,6 +120,8 @@ class BackupFollower(BackgroundWorker):
         except SoraError as error:
             self._next_period = 0.0
             problem = _explain_failure(error)
+            if isinstance(error, ObjectStoreUnavailable) and not await self._check.is_source_readable():
+                problem = f"{CopyObstacle.MAIL_STORE.value}: {problem}"
             if not is_expected:
                 self._next_survey = self._clock.seconds() + _SURVEY_INTERVAL
             elif await self._store.backups.record_round(place.name, place.node, problem=problem):
@@ -173,6 +176,9 @@ class BackupFollower(BackgroundWorker):
         idle_periods = self._idle_periods + 1 if target.position == self._idle_position else 0
         periods = count_promised_periods(idle_periods)
         if periods and not await self._check.signs.renew_sign(self._period * periods):
+            return False
+        # A disk may have been exchanged, and looking at one costs no request.
+        if not periods and self._place.name.startswith("/") and not await self._check.signs.has_last_sign():
             return False
         self._begin_period(target, idle_periods=idle_periods)
         return True

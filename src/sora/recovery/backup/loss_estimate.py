@@ -1,7 +1,6 @@
 """Says in one sentence what would be lost if this host vanished now. Health, the admin page and `doctor` show it."""
 
-import errno
-import os
+import shlex
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from datetime import UTC, datetime, timedelta
@@ -18,6 +17,7 @@ from sora.observe import metrics
 from sora.recovery.backup.disks import DiskProbe, PlaceDistance, make_write_setting
 from sora.recovery.states import Activity, find_state, is_allowed
 from sora.storage.interfaces.backups import BackupRecord, BackupRisk, FollowingProgress
+from sora.storage.interfaces.holds import CopyObstacle
 
 if TYPE_CHECKING:
     from sora.aio import Reactor
@@ -84,6 +84,8 @@ class _BackupFacts:
     """The seconds that each place is behind."""
     followed_place: str | None
     """The place to which a node copies, or should."""
+    is_journal_behind: bool
+    """Whether the journal itself lacks what that place lacks."""
 
 
 def make_backup_setup(configuration: Configuration, reactor: "Reactor") -> BackupSetup:
@@ -126,8 +128,8 @@ async def estimate_loss(
         risk, clauses = BackupRisk.LOCAL_BACKUP, [f"warning: {_OPENING}{loss}"]
     else:
         condition = ", provided that its disk survives" if distances[best] is PlaceDistance.UNKNOWN else ""
-        if facts.progress is not None and facts.progress.place == best and facts.progress.problem is not None:
-            condition = ", provided that it can still be read"
+        if facts.progress is not None and facts.progress.place == best:
+            condition = _describe_doubt(facts.progress) or condition
         if facts.progress is not None and facts.progress.lacking:
             condition += ", apart from some bodies"
         loss = loss or f"{_describe_lag(facts.lags[best], now)} with a restore from {best}{condition}"
@@ -141,6 +143,13 @@ async def estimate_loss(
     if facts.last is not None and now - facts.last.moment <= BACKUP_AGE_MAX:
         clauses.append(f"the last backup is of {_format_moment(facts.last.moment)}")
     return LossEstimate("; ".join(clauses), bool(troubles), troubles[0][1] if troubles else step, risk)
+
+
+def _describe_doubt(progress: FollowingProgress) -> str:
+    """Return the condition under which the recorded figures are those of the place as it is now."""
+    if progress.problem is None:
+        return ", once the server has copied what is missing there" if progress.position is None else ""
+    return "" if progress.obstacle is CopyObstacle.MAIL_STORE else ", provided that it can still be read"
 
 
 async def update_backup_lag(store: "MailStore", setup: BackupSetup, seconds: Callable[[], float] = time.time) -> None:
@@ -163,7 +172,12 @@ async def _read_facts(store: "MailStore", setup: BackupSetup, now: datetime) -> 
     elif setup.followed_place in moments:
         followed = setup.followed_place
     lags = {place: max((now - moment).total_seconds(), 0.0) for place, moment in moments.items()}
-    return _BackupFacts(now, last, progress, has_journal, lags, None if record.is_rehearsal else followed)
+    is_behind = lags.get(followed or "", 0.0) > FOLLOWING_LAG_MAX
+    # The place's lag counts from its last round, which can be a little before the oldest change.
+    is_journal_behind = is_behind and await store.journal.measure_lag() > FOLLOWING_LAG_MAX / 2
+    return _BackupFacts(
+        now, last, progress, has_journal, lags, None if record.is_rehearsal else followed, is_journal_behind
+    )
 
 
 async def _describe_remote_mail(store: "MailStore", setup: BackupSetup, facts: _BackupFacts) -> str | None:
@@ -182,10 +196,12 @@ def _list_troubles(facts: _BackupFacts, format_command: Callable[[str], str]) ->
     place, last = facts.followed_place, facts.last
     progress = facts.progress if facts.progress is not None and facts.progress.place == place else None
     if place is not None and progress is not None and progress.problem is not None:
-        yield f"nothing can be copied to {place}: {progress.problem}", _find_remedy(place, progress.problem)
+        yield f"nothing can be copied to {place}: {progress.problem}", _find_remedy(progress, format_command)
     elif place is not None and (lag := facts.lags.get(place, 0.0)) > FOLLOWING_LAG_MAX:
         if not facts.has_journal:
             reason, step = "the journal cannot be used", f"run {format_command('doctor journal')}"
+        elif facts.is_journal_behind:
+            reason, step = "the journal is behind too", f"run {format_command('doctor server storage')}"
         elif progress is None or not _is_recent(progress, facts.now):
             reason, step = "no server copies there", "start the server, or restart it if [backup] has changed"
         else:
@@ -204,12 +220,19 @@ def _list_troubles(facts: _BackupFacts, format_command: Callable[[str], str]) ->
         yield "no backup is complete", f"{format_command('backup')} makes one, or says why not"
 
 
-def _find_remedy(place: str, problem: str) -> str:
-    """The database keeps only the text of a problem, which quotes the operating system's text for the error."""
-    if place.startswith("/") and os.strerror(errno.EROFS) in problem:
-        setting = make_write_setting(Path(place))
-        return f"run `systemctl edit sora`, add `{setting}` under `[Service]`, and run `systemctl restart sora`"
-    if os.strerror(errno.EACCES) in problem:
+def _find_remedy(progress: FollowingProgress, format_command: Callable[[str], str]) -> str:
+    place, obstacle = progress.place, progress.obstacle
+    if obstacle is CopyObstacle.MAIL_STORE:
+        return f"run {format_command('doctor storage')}; the copying goes on by itself afterwards"
+    if obstacle is CopyObstacle.NO_ANSWER:
+        return "check its disk, or start the server that shares it; the copying then goes on by itself"
+    if obstacle is CopyObstacle.READ_ONLY and place.startswith("/"):
+        return (
+            f"if `findmnt --target {shlex.quote(place)}` shows `ro`, look for disk errors in `dmesg`, repair the file"
+            " system, and mount it again; otherwise run `systemctl edit sora`, add"
+            f" `{make_write_setting(Path(place))}` under `[Service]`, and run `systemctl restart sora`"
+        )
+    if obstacle is CopyObstacle.NO_PERMISSION:
         return "let the server's account read the secrets of [backup] and own the place, and restart the server"
     return (
         "correct that, and restart the server if its settings or secrets have changed; if the backups are gone for"

@@ -42,6 +42,7 @@ log = Logger()
 
 _START_TIME_MAX: Final = 3.0
 """Seconds for which a start waits for the place."""
+_UNCONFIRMED: Final = "the mail's own object store has not confirmed the database yet"
 
 
 @attrs.frozen(kw_only=True)
@@ -98,13 +99,24 @@ class PlaceCheck:
         if result is not None and result != PLACE_IS_IN_USE:
             await self._record_result(result)
         elif target.has_backup and await self._journal.start_without_place(name) and result is None:
+            is_place_at_fault = record.is_confirmed and await self.is_source_readable()
             log.warn(
-                "the backups in {place} cannot be read yet, so scheduled mail waits for up to ten minutes. Only they"
-                " can show whether this host was rolled back to a snapshot. If it was, mail that was sent or cancelled"
-                " since may then leave, and ended sessions and former passwords work until the backups can be read",
+                "{reason}, so scheduled mail waits for up to ten minutes. Only a comparison with {place} can show"
+                " whether this host was rolled back to a snapshot. If it was, mail that was sent or cancelled since may"
+                " then leave, and ended sessions and former passwords work until that comparison",
+                reason="the backups cannot be read yet" if is_place_at_fault else _UNCONFIRMED,
                 event="start-without-place",
                 place=name,
             )
+
+    async def is_source_readable(self) -> bool:
+        """Return whether the mail's object store answers, so that a failure is that of the place."""
+        try:
+            asking = self._place.source.read_size("health")
+            await aio.timeout(asking, _START_TIME_MAX, self._reactor, ObjectStoreUnavailable)
+        except SoraError:
+            return False
+        return True
 
     async def review_hold(self) -> None:
         """End the waiting if its cause is gone. A place that does not answer changes nothing."""

@@ -23,6 +23,7 @@ from sora.recovery.states import Activity, find_state, is_allowed
 from sora.storage.batched_ledger import WRITE_DELAY
 from sora.storage.held_lease import hold_lease
 from sora.storage.interfaces.journal import JournalRecord
+from sora.storage.interfaces.stuck_items import JOURNAL_JOB
 from sora.storage.postgres.maintenance.journal_backlog import JournalBacklog
 from sora.storage.postgres.store import PostgresStore
 
@@ -58,8 +59,7 @@ class JournalKeeper(BackgroundWorker):
         uploader: Uploader | None = None,
     ) -> None:
         """A base is replaced after `keep` seconds at the latest."""
-        # Operators' alerts know the job by the name of its predecessor.
-        super().__init__("catalogue", clock=reactor, interval=min(interval, INTERVAL_MAX), backoff_max=INTERVAL_MAX)
+        super().__init__(JOURNAL_JOB, clock=reactor, interval=min(interval, INTERVAL_MAX), backoff_max=INTERVAL_MAX)
         self.on_segment: Callable[[], None] = lambda: None
         """Called after a segment or a base was stored, also by another node."""
         self.on_sign_request: Callable[[], None] = lambda: None

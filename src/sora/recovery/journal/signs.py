@@ -106,6 +106,12 @@ class WriterSigns:
                     await self._objects.delete([key for key, _, _ in page])
                     return
 
+    async def has_last_sign(self) -> bool:
+        """Return whether the newest sign in the store is the database's last."""
+        newest = await read_newest_sign(self._objects)
+        known_number, _ = await self._journal.read_signs(self._location)
+        return newest.number == known_number
+
     async def has_foreign_sign(self) -> bool:
         """Return whether another database has given the newest sign."""
         newest = await read_newest_sign(self._objects)

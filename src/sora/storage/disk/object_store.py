@@ -28,8 +28,8 @@ from twisted.python.failure import Failure
 from sora import aio
 from sora.aio import Reactor
 from sora.core.breaker import CircuitBreaker
-from sora.core.errors import ObjectStoreUnavailable, SoraError, StorageFull
-from sora.storage.disk.file_threads import FileThreads
+from sora.core.errors import ObjectStoreUnavailable, SoraError, StorageFull, StoreStaysAway
+from sora.storage.disk.file_threads import FileThreads, TimeLimitedThreads
 from sora.storage.disk.file_writing import inherit_owner, make_folders, sync_path
 from sora.storage.disk.labels import DirectoryLabels
 from sora.storage.disk.root_access import FileOwner, find_directory_owner, hand_over_tree
@@ -67,6 +67,15 @@ class DirectoryMissing(ObjectStoreUnavailable):
     code = ObjectStoreUnavailable.code
 
 
+class DirectorySilent(StoreStaysAway):
+    """A directory gives no answer, as a network share whose server is off."""
+
+    code = ObjectStoreUnavailable.code
+
+    def __init__(self, title: str) -> None:
+        super().__init__(f"{title} does not answer: check its disk, or start the server that shares it")
+
+
 @attrs.define(eq=False)
 class _Put:
     """An object that is being stored."""
@@ -97,11 +106,13 @@ class DirectoryObjectStore:
         is_in_use: Callable[[], Awaitable[bool]] | None = None,
         title: str = "the body directory",
         read_timeout: float = math.inf,
+        timeout: float | None = None,
     ) -> None:
         """With an `owner`, root reads and writes with the file permissions of that account. Errors name the `title`.
 
         `is_in_use` tells whether the database has objects here. Then a directory without the folder `objects` is not
         empty but unavailable, as when its disk is not mounted. Without the function, such a directory is a new store.
+        All operations fail with `DirectorySilent` if none has ended for `timeout` seconds.
         """
         self._title = title
         self._is_in_use = is_in_use
@@ -110,7 +121,11 @@ class DirectoryObjectStore:
         self._temporary_folder = path / _TEMPORARY
         self._labels = DirectoryLabels(path / _LABELS)
         self._reactor = reactor
-        self._threads = FileThreads(reactor, threads, "objects", owner)
+        self._threads = (
+            FileThreads(reactor, threads, "objects", owner)
+            if timeout is None
+            else TimeLimitedThreads(reactor, threads, owner, timeout, partial(DirectorySilent, title))
+        )
         self._scheduler = RequestScheduler(READS_AT_ONCE, reactor)
         self._read_timeout = read_timeout
         self._read_breaker = CircuitBreaker(

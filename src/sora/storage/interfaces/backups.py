@@ -5,6 +5,7 @@ from enum import Enum
 from typing import TYPE_CHECKING, Protocol
 
 from sora.core.value import value
+from sora.storage.interfaces.holds import CopyObstacle
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -46,6 +47,11 @@ class FollowingProgress:
     """Why that attempt has failed."""
     lacking: int
     """Bodies since the last backup that the server could not copy, because they are missing or damaged."""
+
+    @property
+    def obstacle(self) -> CopyObstacle | None:
+        """The kind of the problem, if it has its own remedy."""
+        return CopyObstacle.decode(self.problem)
 
 
 class Backups(Protocol):

@@ -1,13 +1,18 @@
 """The storage interface for items at which background jobs have failed, such as objects, accounts and mailboxes."""
 
 from collections.abc import Collection
-from datetime import datetime
-from typing import TYPE_CHECKING, Protocol
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Final, Protocol
 
 import attrs
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
+
+ALL_WORK: Final = "all work"
+"""The stuck item that stands for a job whose rounds fail."""
+JOURNAL_JOB: Final = "catalogue"
+"""The job that writes the journal. Operators' alerts know it by the name of its predecessor."""
 
 
 @attrs.frozen
@@ -20,6 +25,11 @@ class StuckWork:
     """The item that has been stuck for the longest time. The other fields describe it."""
     since: datetime
     error: str
+
+    def describe(self) -> str:
+        """Return the text for operators."""
+        since = f"{self.since.astimezone(UTC):%Y-%m-%d %H:%M} UTC"
+        return f"{self.job}: {self.count} stuck, such as {self.item} since {since}: {self.error}"
 
 
 class StuckItemStore(Protocol):

@@ -89,8 +89,12 @@ UPDATE journal_watch SET checked_by = {_COPY_NAME}, hold = %(hold)s
  WHERE (SELECT position FROM journal_position) IS NOT DISTINCT FROM %(position)s
 RETURNING CASE WHEN %(hold)s IS NOT NULL THEN {_ANNOUNCE} END
 """
-_FORGET_CHECK: Final = """
-UPDATE journal_watch SET checked_by = NULL, place_checked_by = NULL, skipped_by = NULL
+_UNUSED_SKIP: Final = "'skipped'"
+"""The `idle_position` from a skip of UIDs until a node of any release serves, whose `claim_period` replaces it."""
+_FORGET_CHECK: Final = f"""
+UPDATE journal_watch
+   SET checked_by = NULL, place_checked_by = NULL,
+       skipped_by = CASE idle_position WHEN {_UNUSED_SKIP} THEN skipped_by END
  WHERE greatest(alive_at, visited_at) < now() - make_interval(secs => %(pause)s)
 """
 _CLAIM_PERIOD: Final = SqlStatement("""
@@ -148,7 +152,10 @@ DECLARE
     pause numeric;
     span constant integer := 3 * 86400;
 BEGIN
-    UPDATE journal_watch SET skipped_by = {_COPY_NAME} WHERE skipped_by IS DISTINCT FROM {_COPY_NAME}
+    -- A start that has served nobody leaves its skip to the next one.
+    UPDATE journal_watch SET skipped_by = {_COPY_NAME} WHERE idle_position = {_UNUSED_SKIP};
+    UPDATE journal_watch SET skipped_by = {_COPY_NAME}, idle_position = {_UNUSED_SKIP}
+     WHERE skipped_by IS DISTINCT FROM {_COPY_NAME}
     RETURNING greatest(abs(extract(epoch FROM now() - visited_at)), 4) INTO pause;
     UPDATE database_epoch
        SET pauses = pauses || jsonb_build_object(number + 1, ceil(10 * least(pause, span + mod(pause, span))))
