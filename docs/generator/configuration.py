@@ -10,8 +10,10 @@ from docs.generator.markdown import make_table, read_first_paragraph
 from sora.config.model import Configuration, make_default_servers
 from sora.config.servers import PROXIES, TIMEOUTS, TYPES, ServerSection
 from sora.config.setting import NestedTable, Setting, list_settings
+from sora.config.shared_settings import list_shared_settings
 
 _WIDTH: Final = 110
+_SHARED: Final = dict(list_shared_settings())
 
 _USUAL_SETTINGS: Final = """
 # ---------------------------------------------------------------- what most installations set
@@ -54,6 +56,7 @@ directory of bodies, and listens [on loopback](../operate/ports.md#without-quick
 * A text, a count, `true`, `false` or an item of a list can be `"env-or-default:NAME"`. It is left out if that variable
   is missing or empty.
 * Relative paths start at the directory of the configuration file.
+* All nodes of a database [must agree](nodes-and-proxies.md#shared-settings) on the settings marked *Shared*.
 
 `make docs` writes this page and `etc/sora.toml` from the classes in `src/sora/config`.
 
@@ -195,15 +198,15 @@ def make_configuration_file() -> str:
     return "\n".join(lines).rstrip() + "\n"
 
 
-def _make_row(name: str, setting: Setting, default: Any) -> tuple[str, str, str, str]:
+def _make_row(name: str, setting: Setting, default: Any, *, is_shared: bool) -> tuple[str, str, str, str]:
     shown = "" if default is None or default in ((), {}, "") else f"`{setting.kind.show(default)}`"
-    return f"`{name}`", shown, setting.kind.name.removeprefix("whole number, "), setting.help
+    return f"`{name}`", shown, setting.kind.name.removeprefix("whole number, "), setting.help + " *Shared.*" * is_shared
 
 
-def _make_settings_table(section: type, *, types: frozenset[str] | None = None) -> list[str]:
+def _make_settings_table(section: type, table: str = "", *, types: frozenset[str] | None = None) -> list[str]:
     """Return a table of the settings of a section, or of those that exactly these server types have."""
     rows = [
-        _make_row(name, one, default)
+        _make_row(name, one, default, is_shared=f"{table}.{name}" in _SHARED)
         for name, (one, default) in list_settings(section).items()
         if isinstance(one, Setting) and types in (None, one.types)
     ]
@@ -212,7 +215,7 @@ def _make_settings_table(section: type, *, types: frozenset[str] | None = None) 
 
 def _write_chapter(name: str, section: type, *, many: bool = False) -> list[str]:
     title = f"[[{name}]]" if many else f"[{name}]"
-    lines = ["", f"## `{title}`", "", read_first_paragraph(section.__doc__), "", *_make_settings_table(section)]
+    lines = ["", f"## `{title}`", "", read_first_paragraph(section.__doc__), "", *_make_settings_table(section, name)]
     for inner, (description, _) in list_settings(section).items():
         if isinstance(description, NestedTable):
             title = f"[[{name}.{inner}]]" if description.many else f"[{name}.{inner}]"
@@ -221,7 +224,7 @@ def _write_chapter(name: str, section: type, *, many: bool = False) -> list[str]
                 lines.append(f"All settings of [`[{same}]`](#{same}) can be used here.")
             else:
                 lines += [read_first_paragraph(description.section.__doc__), ""]
-                lines += _make_settings_table(description.section)
+                lines += _make_settings_table(description.section, f"{name}.{inner}")
     return lines
 
 

@@ -26,6 +26,7 @@ from sora.observe.meters import Snapshot
 
 if TYPE_CHECKING:
     # Proxies do not import the mail store, and workers do not import the jobs: that saves memory.
+    from sora.app.settings_announcer import SettingsAnnouncer
     from sora.app.wiring.api import HttpApiServers
     from sora.app.wiring.background import BackgroundJobs
     from sora.app.wiring.server_services import ServerServices
@@ -87,13 +88,14 @@ class ProcessRoles:
         self.servers: ProxyListeners | None = None
         self.apis: HttpApiServers | None = None
         self.jobs: BackgroundJobs | None = None
+        self._announcer: SettingsAnnouncer | None = None
         self._configuration: Configuration | None = None
         self._services: ServerServices | None = None
         self._is_stopping = False
 
     def _list_roles(self) -> list[ProcessRole]:
         """Return the roles in the order in which they start, take settings and stop: clients come first."""
-        return [role for role in (self.servers, self.apis, self.jobs) if role is not None]
+        return [role for role in (self.servers, self.apis, self.jobs, self._announcer) if role is not None]
 
     async def start(self, configuration: Configuration, plan: ProcessPlan) -> None:
         """Build and start the roles, on `storage` if the owner has set it. Raises `SoraError`."""
@@ -131,6 +133,12 @@ class ProcessRoles:
             from sora.app.wiring.background import BackgroundJobs
 
             self.jobs = BackgroundJobs(services, has_mail=configuration.uses_mail_storage(plan.only))
+        # A node without these two jobs may have only workers. An embedded database has no other nodes.
+        speaks_for_node = self.jobs is not None or not (configuration.uploader.enabled or configuration.cleanup.enabled)
+        if speaks_for_node and configuration.database is not None and configuration.uses_mail_storage(plan.only):
+            from sora.app.settings_announcer import SettingsAnnouncer
+
+            self._announcer = SettingsAnnouncer(storage.store.node_settings, configuration, self._reactor)
         if RoleName.LISTENERS in plan.roles:
             from sora.app.wiring.servers import MailListeners
 

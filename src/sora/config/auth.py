@@ -30,12 +30,13 @@ class AuthSection:
 
     bcrypt_cost: int = setting(integer(10, 14), 12, "Cost of new bcrypt hashes. Each step doubles the work.")
     password_min_length: int = setting(
-        integer(1, 72), 1, "Minimum length of new passwords, in characters. Existing ones stay valid."
+        integer(1, 72), 1, "Minimum length of new passwords, in characters. Existing ones stay valid.", shared=True
     )
     scram: str = setting(
         choice("off", "prepare", "offer"),
         "off",
         "SCRAM-SHA-256. `prepare` stores data for it when a password is set or used; `offer` also lets clients use it.",
+        shared=True,
     )
     scram_iterations: int = setting(
         integer(4_096, 65_536),
@@ -47,12 +48,14 @@ class AuthSection:
         ("email",),
         "Fields of a client certificate that may contain the account's address. `email` and `principal_name` are "
         "in subjectAltName, the others in the subject.",
+        shared=True,
     )
     accept_alias_claims: bool = setting(
         BOOLEAN,
         False,
         "Whether a token or a certificate for an alias opens its account. Otherwise it must name the primary address "
         "or one from the user directory, unless the account is linked with the token's user.",
+        shared=True,
     )
     insecure_auth: bool = setting(
         BOOLEAN, False, "Allow passwords without TLS. Loopback and trusted_networks may always send them."
@@ -82,6 +85,7 @@ class AuthSection:
         integer(1, 1_000),
         limits.CREDENTIALS_MAX,
         "Passwords of an account: its main password and app passwords.",
+        shared=True,
     )
     second_factor_keys: tuple[Secret, ...] = setting(
         list_of(SECRET),
@@ -89,11 +93,13 @@ class AuthSection:
         "Long random texts that seal the secrets of authenticator apps: the first seals, all open. Default: a key in "
         "the database.",
         example=["file:/etc/sora/second-factor.key"],
+        shared=True,
     )
     master_uses_kept: float = setting(
         in_range(DURATION, 86_400, DURATION_MAX),
         365 * 86_400.0,
         "How long to keep the record of accounts that masters opened.",
+        shared=True,
     )
     hashing_threads: int | None = setting(
         integer(1, 256),

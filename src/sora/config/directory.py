@@ -95,18 +95,32 @@ class LdapSection:
 
     preset: str = setting(choice(*_PRESETS), "openldap", "The kind of server, which sets filters and attributes.")
     urls: tuple[str, ...] = setting(
-        list_of(_URL), (), "Servers with the same data. The next is used if one fails.", example=["ldaps://ldap1"]
+        list_of(_URL),
+        (),
+        "Servers with the same data. The next is used if one fails.",
+        example=["ldaps://ldap1"],
+        shared=False,
     )
     starttls: bool | None = setting(
-        BOOLEAN, None, "Require StartTLS for `ldap://`. Default: yes, except on loopback.", example=True
+        BOOLEAN, None, "Require StartTLS for `ldap://`. Default: yes, except on loopback.", example=True, shared=False
     )
     ca_file: Path | None = setting(
-        PATH, None, "PEM certificates to trust for the servers. Default: the system's.", example="/etc/sora/ldap-ca.pem"
+        PATH,
+        None,
+        "PEM certificates to trust for the servers. Default: the system's.",
+        example="/etc/sora/ldap-ca.pem",
+        shared=False,
     )
     bind_dn: str | None = setting(
-        TEXT, None, "The name with which sora searches. Default: anonymous.", example="cn=sora,dc=example,dc=org"
+        TEXT,
+        None,
+        "The name with which sora searches. Default: anonymous.",
+        example="cn=sora,dc=example,dc=org",
+        shared=False,
     )
-    bind_password: Secret | None = setting(SECRET, None, "Its password.", example="file:/etc/sora/ldap-password")
+    bind_password: Secret | None = setting(
+        SECRET, None, "Its password.", example="file:/etc/sora/ldap-password", shared=False
+    )
     base: str | None = setting(_DN, None, "The entry below which people are.", example="ou=people,dc=example,dc=org")
     filter: str | None = setting(
         _FILTER, None, "Selects the people with mail. Default: by the preset.", example="(objectClass=inetOrgPerson)"
@@ -136,7 +150,7 @@ class LdapSection:
         _FILTER, None, "Selects the groups. Default: by the preset.", example="(objectClass=groupOfNames)"
     )
     group_name_attribute: str = setting(_ATTRIBUTE, "cn", "Has the name of a group.")
-    page_size: int = setting(integer(1, 10_000), 500, "Entries in one page of a search (RFC 2696).")
+    page_size: int = setting(integer(1, 10_000), 500, "Entries in one page of a search (RFC 2696).", shared=False)
 
     @property
     def group_id_attributes(self) -> tuple[str, ...]:
@@ -153,16 +167,28 @@ class LdapSection:
 class SqlDirectorySection:
     """A query in a PostgreSQL database as the user directory."""
 
-    hosts: tuple[str, ...] = setting(list_of(HOST), ("127.0.0.1",), "Servers with the same data, tried in order.")
-    port: int = setting(integer(1, 65_535), 5432, "Their port.")
+    hosts: tuple[str, ...] = setting(
+        list_of(HOST), ("127.0.0.1",), "Servers with the same data, tried in order.", shared=False
+    )
+    port: int = setting(integer(1, 65_535), 5432, "Their port.", shared=False)
     name: str = setting(TEXT, "postfix", "The database.")
-    user: str = setting(TEXT, "sora", "The role, which only needs to read.")
-    password: Secret | None = setting(SECRET, None, "Its password.", example="file:/etc/sora/directory-password")
+    user: str = setting(TEXT, "sora", "The role, which only needs to read.", shared=False)
+    password: Secret | None = setting(
+        SECRET, None, "Its password.", example="file:/etc/sora/directory-password", shared=False
+    )
     tls: bool | None = setting(
-        BOOLEAN, None, "Require TLS with a verified certificate. Default: yes, except on this host.", example=True
+        BOOLEAN,
+        None,
+        "Require TLS with a verified certificate. Default: yes, except on this host.",
+        example=True,
+        shared=False,
     )
     ca_file: Path | None = setting(
-        PATH, None, "PEM certificates to trust for the servers. Default: the system's.", example="/etc/sora/sql-ca.pem"
+        PATH,
+        None,
+        "PEM certificates to trust for the servers. Default: the system's.",
+        example="/etc/sora/sql-ca.pem",
+        shared=False,
     )
     query: str = setting(
         TEXT,
@@ -210,10 +236,13 @@ class DirectorySection:
     unknown_ttl: float = setting(
         in_range(DURATION, 0, 3600), 10.0, "How long it is remembered that the directory lacks an address."
     )
-    timeout: float = setting(in_range(DURATION, 0.1, 120), 5.0, "Timeout of each request to one server.")
-    max_connections: int = setting(integer(1, 64), 4, "Connections of each process to the directory.")
+    timeout: float = setting(in_range(DURATION, 0.1, 120), 5.0, "Timeout of each request to one server.", shared=False)
+    max_connections: int = setting(integer(1, 64), 4, "Connections of each process to the directory.", shared=False)
     max_waiting: int = setting(
-        integer(0, 100_000), 500, "Requests of each process that may wait for a connection. Others fail temporarily."
+        integer(0, 100_000),
+        500,
+        "Requests of each process that may wait for a connection. Others fail temporarily.",
+        shared=False,
     )
     ldap: LdapSection | None = table(LdapSection, optional=True)
     sql: SqlDirectorySection | None = table(SqlDirectorySection, optional=True)

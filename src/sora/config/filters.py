@@ -24,7 +24,7 @@ class ExternalListSection:
 class SpamTrainingSection:
     """Training of a spam filter by users who move mail into or out of the Junk mailbox."""
 
-    enabled: bool = setting(BOOLEAN, False, "Send such mail to the spam filter.")
+    enabled: bool = setting(BOOLEAN, False, "Send such mail to the spam filter.", shared=True)
     endpoint: str = setting(
         TEXT,
         "",

@@ -51,6 +51,7 @@ class OAuthSection:
         None,
         "URL of the provider's keys. Default: as in its /.well-known/openid-configuration.",
         example="https://login.example.org/realms/mail/keys",
+        shared=False,
     )
     keys_ttl: float = setting(in_range(DURATION, 60, 86_400), 3600.0, "How long these keys are cached.")
     introspection_url: str | None = setting(
@@ -58,23 +59,25 @@ class OAuthSection:
         None,
         "URL where the provider checks tokens (RFC 7662). Default: sora verifies them itself.",
         example="https://login.example.org/realms/mail/introspect",
+        shared=False,
     )
     introspection_ttl: float = setting(
         in_range(DURATION, 0, 3600), 60.0, "How long the result of such a check is cached. 0: not cached."
     )
     client_id: str | None = setting(TEXT, None, "Client ID for these checks.", example="sora")
     client_secret: Secret | None = setting(
-        SECRET, None, "Client secret for these checks.", example="env:SORA_OAUTH_SECRET"
+        SECRET, None, "Client secret for these checks.", example="env:SORA_OAUTH_SECRET", shared=False
     )
     clock_skew: float = setting(
         in_range(DURATION, 0, 600), 30.0, "Accepted difference between the provider's clock and this host's."
     )
-    timeout: float = setting(in_range(DURATION, 0.1, 60), 10.0, "Timeout of a request to the provider.")
+    timeout: float = setting(in_range(DURATION, 0.1, 60), 10.0, "Timeout of a request to the provider.", shared=False)
     ca_file: Path | None = setting(
         PATH,
         None,
         "PEM certificates to trust for the provider. Default: the system's.",
         example="/etc/sora/login-ca.pem",
+        shared=False,
     )
 
 
@@ -90,7 +93,11 @@ class SingleSignOnSection:
     )
     client_id: str | None = setting(TEXT, None, "Client ID of the pages at the provider.", example="webmail")
     client_secret: Secret | None = setting(
-        SECRET, None, "Client secret. Default: a public client.", example="file:/etc/sora/single-sign-on.secret"
+        SECRET,
+        None,
+        "Client secret. Default: a public client.",
+        example="file:/etc/sora/single-sign-on.secret",
+        shared=False,
     )
     name: str | None = setting(
         TEXT, None, "The provider's name on the sign-in page. Default: its host name.", example="Example ID"
@@ -108,10 +115,11 @@ class SingleSignOnSection:
         table_of(TEXT), attrs.Factory(dict), _REQUIRED_TEXT, example={"groups": "mail"}
     )
     accept_unverified_email: bool = setting(BOOLEAN, False, _UNVERIFIED_TEXT)
-    timeout: float = setting(in_range(DURATION, 0.1, 60), 10.0, "Timeout of a request to the provider.")
+    timeout: float = setting(in_range(DURATION, 0.1, 60), 10.0, "Timeout of a request to the provider.", shared=False)
     ca_file: Path | None = setting(
         PATH,
         None,
         "PEM certificates to trust for the provider. Default: the system's.",
         example="/etc/sora/login-ca.pem",
+        shared=False,
     )

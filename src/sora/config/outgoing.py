@@ -22,6 +22,7 @@ class RelaySection:
         choice("", "smtp", "http"),
         "",
         "Protocol of the relay. If empty, nothing is sent, and messages that would be redirected are kept.",
+        shared=True,
     )
     smtp_host: str | None = setting(
         HOSTPORT, None, "The SMTP server that takes outgoing mail.", example="smtp.example.org:587"
@@ -58,6 +59,7 @@ class RelaySection:
         False,
         "The relay or its smarthost takes only senders of your domains, as Amazon SES does. Forwards then leave in the "
         "name of their account, and automatic mail gets an envelope sender.",
+        shared=True,
     )
     signing_tickets: bool | None = setting(
         BOOLEAN,
@@ -90,7 +92,7 @@ class RelayQueueSection:
     lease: float = setting(
         in_range(DURATION, 1.0), 60.0, "If a node dies while sending, another node sends its messages after this time."
     )
-    max_attempts: int = setting(integer(1, 1_000), 10, "A message is given up after this many attempts.")
+    max_attempts: int = setting(integer(1, 1_000), 10, "A message is given up after this many attempts.", shared=True)
     retry_backoff: tuple[float, ...] = setting(
         list_of(in_range(DURATION, 0.1)),
         (60.0, 300.0, 900.0, 3_600.0, 21_600.0, DAY),
@@ -100,12 +102,13 @@ class RelayQueueSection:
         in_range(DURATION, 60.0),
         5 * DAY,
         "A message is given up this long after its first attempt, even if attempts are left.",
+        shared=True,
     )
     failed_retention: float = setting(
-        DURATION, 7 * DAY, "How long messages that were given up are kept for a manual retry."
+        DURATION, 7 * DAY, "How long messages that were given up are kept for a manual retry.", shared=True
     )
     submission_retention: float = setting(
-        DURATION, 30 * DAY, "How long JMAP clients can see what became of a message that a user sent."
+        DURATION, 30 * DAY, "How long JMAP clients can see what became of a message that a user sent.", shared=True
     )
 
 

@@ -50,13 +50,14 @@ class LimitsSection:
     """Limits for all servers. 0 never means unlimited."""
 
     message_max: int = setting(
-        in_range(SIZE, 1024, limits.IMAP_DRAIN_MAX), limits.MESSAGE_MAX, "Maximum size of a message."
+        in_range(SIZE, 1024, limits.IMAP_DRAIN_MAX), limits.MESSAGE_MAX, "Maximum size of a message.", shared=True
     )
     append_limit: int | None = setting(
         in_range(SIZE, 1024, limits.IMAP_DRAIN_MAX),
         None,
         "Maximum size of a message that IMAP APPEND stores. Default: message_max.",
         example="25mb",
+        shared=True,
     )
     max_connections: int = setting(integer(1, 1_000_000), 20_000, "Connections to one server, over all workers.")
     message_memory: int = setting(

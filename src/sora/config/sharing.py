@@ -39,7 +39,7 @@ class QuotaSection:
         BOOLEAN, True, "At each of `warn_at`, put a message into the INBOX of the owner, or of the administrators."
     )
     domain_interval: float = setting(
-        in_range(DURATION, 1.0), 60.0, "How often the usage of domains with a quota is counted."
+        in_range(DURATION, 1.0), 60.0, "How often the usage of domains with a quota is counted.", shared=False
     )
     admins: tuple[str, ...] = setting(
         list_of(TEXT),

@@ -182,9 +182,9 @@ class S3Section:
     disable_tls: bool = setting(
         BOOLEAN, False, "Use http for an endpoint without a scheme, and accept http:// endpoints."
     )
-    bucket: str = setting(TEXT_OR_REFERENCE, "", "Name of the bucket.", example="mail")
+    bucket: str = setting(TEXT_OR_REFERENCE, "", "Name of the bucket.", example="mail", shared=True)
     region: str = setting(TEXT_OR_REFERENCE, "us-east-1", "Region that requests are signed for.")
-    prefix: str = setting(TEXT, "", "Text that the keys of all objects begin with.", example="sora/")
+    prefix: str = setting(TEXT, "", "Text that the keys of all objects begin with.", example="sora/", shared=True)
     path_style: bool | None = setting(
         BOOLEAN,
         None,
@@ -206,7 +206,11 @@ class S3Section:
     )
     verify: bool = setting(BOOLEAN, True, "Check the store's certificate and name.")
     sse: str | None = setting(
-        choice("AES256", "aws:kms"), None, "Server-side encryption to request from the store.", example="aws:kms"
+        choice("AES256", "aws:kms"),
+        None,
+        "Server-side encryption to request from the store.",
+        example="aws:kms",
+        shared=True,
     )
     kms_key_id: str | None = setting(TEXT_OR_REFERENCE, None, "The key for `aws:kms`.", example="alias/mail")
     timeout: float = setting(
@@ -286,6 +290,7 @@ class StorageSection:
         in_range(SIZE, 0, 16_777_216),
         limits.STAGING_MAX,
         "Bodies up to this size are stored in the database first and uploaded later.",
+        shared=False,
     )
     flags_wait_for_disk: bool = setting(
         BOOLEAN,
@@ -298,12 +303,14 @@ class StorageSection:
         None,
         "Directory of bodies if there is no [s3]. Default: in the state directory.",
         example="/srv/sora/objects",
+        shared=False,
     )
     packs: bool | None = setting(
         BOOLEAN,
         None,
         "Store many small bodies in one object. Default: true.",
         example=True,
+        shared=False,
     )
     compression: bool | None = setting(
         BOOLEAN,
@@ -311,6 +318,7 @@ class StorageSection:
         "Compress new bodies. Default: true, unless an earlier version, which cannot read them, had accounts in the"
         " database. Set it when all nodes are upgraded.",
         example=True,
+        shared=False,
     )
     text_packs: bool | None = setting(
         BOOLEAN,
@@ -318,15 +326,17 @@ class StorageSection:
         "Keep headers and search texts in the object store instead of PostgreSQL, and move those of stored mail there."
         " Default: true.",
         example=True,
+        shared=False,
     )
     text_pack_delay: float = setting(
         DURATION,
         21_600.0,
         "How long texts wait for others of their account, and texts of deleted mail stay in a pack. At most"
         " `cleanup.repack_after` applies.",
+        shared=False,
     )
     text_pack_concurrency: int = setting(
-        integer(1, 100), 8, "Accounts whose text packs are written at the same time, if these are small."
+        integer(1, 100), 8, "Accounts whose text packs are written at the same time, if these are small.", shared=False
     )
     sealing: SealingSection = table(SealingSection)
 
@@ -494,20 +504,24 @@ class AttachmentsSection:
 class CleanupSection:
     """Removal of deleted data."""
 
-    enabled: bool = setting(BOOLEAN, True, "Run the clean-up on this node. At least one node must do this.")
+    enabled: bool = setting(
+        BOOLEAN, True, "Run the clean-up on this node. At least one node must do this.", shared=False
+    )
     grace_period: float = setting(
         in_range(DURATION, 0), 14 * DAY, "How long deleted messages, mailboxes and accounts can be restored."
     )
     show_deleted: bool = setting(BOOLEAN, False, "Show users their deleted messages over IMAP, to read and restore.")
     deleted_prefix: str = setting(TEXT, "Recently Deleted/", "Prefix of the mailboxes that show them.")
-    wake_interval: float = setting(in_range(DURATION, 1.0), 300.0, "How often to look for data to remove.")
+    wake_interval: float = setting(
+        in_range(DURATION, 1.0), 300.0, "How often to look for data to remove.", shared=False
+    )
     generation: float = setting(in_range(DURATION, 60.0), DAY, "How long an unused body is kept.")
     repack_after: float = setting(
         in_range(DURATION, 0),
         30 * DAY,
         "When a pack has contained removed bodies for this long, its other bodies move to a new pack.",
     )
-    batch_size: int = setting(integer(1, 100_000), 1_000, "Rows or bodies that are removed in one step.")
+    batch_size: int = setting(integer(1, 100_000), 1_000, "Rows or bodies that are removed in one step.", shared=False)
     delivery_retention: float = setting(
         in_range(DURATION, 0), 14 * DAY, "How long the outcome of deliveries is kept, in whole days. 0: not recorded."
     )
@@ -515,6 +529,7 @@ class CleanupSection:
         integer(0, 100_000),
         300,
         "Refused recipients that each process records in the trace within an hour; a tenth of it for one sender.",
+        shared=False,
     )
     audit_retention: float = setting(in_range(DURATION, 0), 90 * DAY, "How long the audit log is kept, in whole days.")
     audit_mail: bool = setting(

@@ -31,6 +31,7 @@ from sora.jobs.worker import BackgroundWorker
 from sora.observe import metrics
 from sora.storage.interfaces.blobs import UploadedBlobs
 from sora.storage.interfaces.mail_store import BodyStore
+from sora.storage.interfaces.node_settings import find_longest_period
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.packs import find_pack_to_repack, find_slot, make_repack_key
 
@@ -66,9 +67,10 @@ class Collector(BackgroundWorker):
             return False
         # The row of an upload goes before its object, so that no backup looks for an object that was deleted.
         expired = 0 if self._blobs is None else await self._blobs.delete_expired(limit=self._settings.batch_size)
-        keys = await self._bodies.collect_garbage(
-            grace=self._settings.grace_period, generation=self._settings.generation, limit=self._settings.batch_size
-        )
+        others = await self.list_other_nodes()
+        grace = find_longest_period(others, "cleanup.grace_period", self._settings.grace_period)
+        generation = find_longest_period(others, "cleanup.generation", self._settings.generation)
+        keys = await self._bodies.collect_garbage(grace=grace, generation=generation, limit=self._settings.batch_size)
         packs: dict[str, list[str]] = {}
         objects: list[str] = []
         for key in keys:
@@ -76,7 +78,9 @@ class Collector(BackgroundWorker):
             pack = find_pack_to_repack(key) if slot is None else slot.pack
             (objects if pack is None else packs.setdefault(pack, [])).append(key)
         for pack, unused_keys in packs.items():
-            await self.guard.attempt(unused_keys, partial(self._clean_pack, pack, unused_keys), ObjectAccess.WRITE)
+            # An old pack must stay as long as other deleted bodies, for a restored database.
+            clean = partial(self._clean_pack, pack, unused_keys, grace + generation)
+            await self.guard.attempt(unused_keys, clean, ObjectAccess.WRITE)
         if objects:
             if not await self._permit_deletion():
                 return False
@@ -97,11 +101,9 @@ class Collector(BackgroundWorker):
             if await self.guard.attempt([key], partial(self._objects.delete, [key]), ObjectAccess.DELETE):
                 await self._record_deleted([key])
 
-    async def _clean_pack(self, pack: str, gone: Sequence[str]) -> None:
+    async def _clean_pack(self, pack: str, gone: Sequence[str], patience: float) -> None:
         """Forget unused bodies in a pack, and move the rest to a new pack if too much is unused."""
         if self._packer is not None and (remaining_bodies := await self._bodies.list_bodies_in_pack(pack)):
-            # The old pack must stay as long as other deleted bodies, for a restored database.
-            patience = self._settings.grace_period + self._settings.generation
             try:
                 await self._packer.repack(pack, remaining_bodies, patience, due=make_repack_key(pack) in gone)
             except Corrupt as error:

@@ -67,6 +67,7 @@ from sora.storage.interfaces.deliveries import DeliveryFate
 from sora.storage.interfaces.forwards import MemberCopy
 from sora.storage.interfaces.holds import QueueHold
 from sora.storage.interfaces.mail_store import BodyReader, ChangeFeed
+from sora.storage.interfaces.node_settings import find_longest_period
 from sora.storage.interfaces.outbox import (
     TRAINING_REASONS,
     DsnOptions,
@@ -224,8 +225,10 @@ class OutgoingMailSender(BackgroundWorker):
             self.wake_at(self._clock.seconds() + wait)
         if self._is_clock_trusted and self._clock.seconds() >= self._clean_next:
             self._clean_next = self._clock.seconds() + CLEAN_INTERVAL
+            find_period = partial(find_longest_period, await self.list_other_nodes())
             await self._outbox.delete_expired(
-                failed=self._settings.failed_retention, submissions=self._settings.submission_retention
+                failed=find_period("relay_queue.failed_retention", self._settings.failed_retention),
+                submissions=find_period("relay_queue.submission_retention", self._settings.submission_retention),
             )
         if (backlog := await self._count_backlog_if_due()) is not None:
             _update_metrics(backlog)

@@ -7,7 +7,8 @@ counts from its arrival in the mailbox, not from its date. Each expiry is record
 Daily records have no such second step: a day that is deleted is gone.
 """
 
-from collections.abc import Awaitable, Callable, Mapping
+import math
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -17,11 +18,28 @@ from twisted.logger import Logger
 
 from sora.core.ids import MailboxId
 from sora.jobs.worker import BackgroundWorker
+from sora.storage.interfaces.node_settings import NodeSettings, find_longest_period
 from sora.storage.postgres.mail.retention import MAILBOXES_MAX, ExpiryResult, MessageAgeLimits, PostgresRetention
 
 log = Logger()
 _INTERVAL: Final = 3_600.0
 """Maximum ages are in days, so an hour more does not matter."""
+
+
+def find_careful_ages(own: MessageAgeLimits, others: Sequence[NodeSettings]) -> MessageAgeLimits:
+    """Return limits by which a message expires only if it would on every node."""
+    if not others:
+        return own
+    limits = [(own.max_age_restriction or math.inf, dict(own.mailbox_max_age))] + [
+        (node.values.get("cleanup.max_age_restriction") or math.inf, node.values.get("cleanup.mailbox_max_age") or {})
+        for node in others
+    ]
+    names = sorted({name for _, by_name in limits for name in by_name})
+    ages = {name: max(min(general, by_name.get(name, math.inf)) for general, by_name in limits) for name in names}
+    longest = max(general for general, _ in limits)
+    return MessageAgeLimits(
+        longest if longest < math.inf else None, tuple((name, age) for name, age in ages.items() if age < math.inf)
+    )
 
 
 class Expirer(BackgroundWorker):
@@ -51,11 +69,12 @@ class Expirer(BackgroundWorker):
         """Check the next mailboxes."""
         if not await self.may_expire():
             return False
+        ages = find_careful_ages(self._ages, await self.list_other_nodes())
         if self._single_steps:
-            await self._expire_next_mailbox()
+            await self._expire_next_mailbox(ages)
         else:
             try:
-                self._advance(await self._retention.expire(self._ages, after=self._upto, limit=self._batch_size))
+                self._advance(await self._retention.expire(ages, after=self._upto, limit=self._batch_size))
             except CancelledError:
                 raise
             except Exception:  # noqa: BLE001 - the error comes again, and then its mailbox is known
@@ -66,11 +85,9 @@ class Expirer(BackgroundWorker):
         self._failed.clear()
         return False
 
-    async def _expire_next_mailbox(self) -> None:
+    async def _expire_next_mailbox(self, ages: MessageAgeLimits) -> None:
         async def expire() -> None:
-            self._advance(
-                await self._retention.expire(self._ages, after=self._upto, limit=self._batch_size, mailboxes=1)
-            )
+            self._advance(await self._retention.expire(ages, after=self._upto, limit=self._batch_size, mailboxes=1))
 
         mailbox = await self._retention.find_next_mailbox(self._upto)
         self._single_steps = 0 if mailbox is None else self._single_steps - 1
@@ -98,12 +115,12 @@ class DayKeeper(BackgroundWorker):
 
     def __init__(
         self,
-        records: Mapping[str, tuple[RecordExpirer, float]],
+        records: Mapping[str, tuple[RecordExpirer, str, float]],
         *,
         clock: IReactorTime,
         interval: float = _INTERVAL,
     ) -> None:
-        """`records`: by name, the function that deletes old days, and the retention time in seconds."""
+        """`records`: by name, the function that deletes old days, and the name and the seconds of its setting."""
         super().__init__("days", clock=clock, interval=interval)
         self._records = records
 
@@ -116,6 +133,7 @@ class DayKeeper(BackgroundWorker):
         return False
 
     async def _delete_days(self, name: str) -> None:
-        expire, retention = self._records[name]
+        expire, setting, own = self._records[name]
+        retention = find_longest_period(await self.list_other_nodes(), setting, own)
         if dropped := await expire(retention):
             log.info("{what}: {count} old days were deleted", event="days-forgotten", what=name, count=len(dropped))

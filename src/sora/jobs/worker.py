@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from twisted.application.service import Service
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 from twisted.python.failure import Failure
@@ -19,6 +19,7 @@ from sora.jobs.pacing import JobPacer
 from sora.observe import metrics
 from sora.storage.interfaces.clock import DatabaseClock
 from sora.storage.interfaces.mail_store import ChangeFeed
+from sora.storage.interfaces.node_settings import NodeSettings
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.interfaces.stuck_items import ALL_WORK, StuckItemStore
 from sora.storage.requester import set_job_requester
@@ -72,6 +73,8 @@ class BackgroundWorker(Service):
         """Whether work was announced since the last round began."""
         self.database_clock: DatabaseClock | None = None
         """Set for each job of a server."""
+        self.list_other_nodes: Callable[[], Awaitable[list[NodeSettings]]] = lambda: succeed([])
+        """A job that destroys data asks this in each round, and keeps the data for the longest period of any node."""
         self._clock = clock
         self._interval = interval
         self._backoff_base = backoff_base

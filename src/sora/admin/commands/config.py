@@ -1,6 +1,7 @@
 """`sora-admin config`: checks and shows the configuration."""
 
 import sys
+import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -33,7 +34,9 @@ def config() -> None:
 @reads_only()
 @config.command()
 @click.option(
-    "--connect", is_flag=True, help="Also reach the database, and try each right that the object store must grant."
+    "--connect",
+    is_flag=True,
+    help="Also reach the database, compare with its other nodes, and try each right in the object store.",
 )
 @json_option
 @pass_invocation
@@ -68,7 +71,8 @@ def check(invocation: Invocation, *, connect: bool, as_json: bool) -> None:
         former = invocation.run_coroutine(inspect) if may_have_database(configuration) else None
         _print_remarks(_format_remarks(list_upgrade_steps(configuration, former)), as_json=as_json)
     if connect and has_stores:
-        _print_remarks(invocation.run_with_storage(_check_stores, prepare=check_upgrade), as_json=as_json)
+        check_stores = partial(_check_stores, invocation.load_configuration())
+        _print_remarks(invocation.run_with_storage(check_stores, prepare=check_upgrade), as_json=as_json)
         text += ", and its stores can be reached"
     elif connect:
         text += "; a proxy has no stores, and `sora-admin backends list` shows what it reaches"
@@ -97,12 +101,25 @@ def _print_remarks(remarks: list[dict[str, str]], *, as_json: bool) -> None:
         sys.exit(MISUSED)
 
 
-async def _check_stores(storage: "CommandStorage", _: object) -> list[dict[str, str]]:
+async def _compare_with_nodes(configuration: Configuration, storage: "CommandStorage") -> list[tuple[str, str]]:
+    """Return the shared settings that would differ if this host ran with a configuration, each with a sentence."""
+    from sora.administration.setting_differences import find_differences
+    from sora.app.settings_announcer import list_other_nodes, make_node_settings
+
+    if configuration.database is None or configuration.selected_cell or not configuration.uses_mail_storage():
+        return []
+    own = make_node_settings(configuration)
+    nodes = [own, *await list_other_nodes(storage.store.node_settings, own)]
+    return [(difference.setting, difference.text) for difference in find_differences(nodes, time.time())]
+
+
+async def _check_stores(configuration: Configuration, storage: "CommandStorage", _: object) -> list[dict[str, str]]:
     from sora.core.errors import NothingKept
     from sora.host.configuration_check import RemarkSeverity
 
     await storage.store.accounts.list_accounts(limit=1)
     remarks = [("database", text) for text in await storage.list_remarks()]
+    remarks += await _compare_with_nodes(configuration, storage)
     # The directory for bodies does not exist before the first start. The earlier checks cover whether it can be
     # created.
     with suppress(NothingKept):

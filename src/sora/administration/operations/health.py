@@ -57,6 +57,7 @@ class Component(Enum):
     CELLS = "cells"
     CLOCK = "clock"
     SIGN_INS = "sign_ins"
+    SETTINGS = "settings"
     CLUSTER = "cluster"
 
 
@@ -252,6 +253,16 @@ async def _check_sign_ins(caller: AdministrationCaller) -> tuple[Status, str]:
     return Status.DEGRADED if max(queues, default=0) > SIGN_IN_QUEUE_LONG else Status.HEALTHY, detail
 
 
+async def _check_settings(caller: AdministrationCaller) -> tuple[Status, str]:
+    from sora.administration.setting_differences import find_differences
+
+    nodes = await caller.services.store.node_settings.list_nodes()
+    if not (differences := find_differences(nodes, caller.services.now())):
+        return Status.HEALTHY, f"no shared setting differs; nodes compared: {sum(node.is_running for node in nodes)}"
+    is_changing = all(difference.is_changing for difference in differences)
+    return Status.HEALTHY if is_changing else Status.DEGRADED, "; ".join(map(str, differences))
+
+
 async def _check_cluster(caller: AdministrationCaller) -> tuple[Status, str]:
     if not caller.services.configured.features.get("cluster"):
         return Status.HEALTHY, "this node is not part of a cluster"
@@ -280,6 +291,7 @@ _CHECKS: dict[Component, Callable[[AdministrationCaller], Awaitable[_Finding]]] 
     Component.CELLS: _check_cells,
     Component.CLOCK: _check_clock,
     Component.SIGN_INS: _check_sign_ins,
+    Component.SETTINGS: _check_settings,
     Component.CLUSTER: _check_cluster,
 }
 
@@ -308,6 +320,7 @@ async def get_health(caller: AdministrationCaller, command: NoParameters) -> Ove
     optional = {
         Component.USER_DIRECTORY: storage.user_directory,
         Component.CELLS: storage.cell_router,
+        Component.SETTINGS: None if caller.services.configured.features.get("embedded_database", True) else True,
         Component.CLUSTER: caller.services.configured.features.get("cluster") or None,
     }
     unused = [component for component, part in optional.items() if part is None]

@@ -7,6 +7,7 @@ from twisted.internet.defer import Deferred
 
 from sora.aio import Reactor, run_in_own_thread
 from sora.app.processes.process_limits import find_cache_directory
+from sora.app.settings_announcer import list_other_nodes, make_node_settings
 from sora.app.wiring.backups import make_backup_follower
 from sora.app.wiring.issued_certificates import make_certificate_jobs
 from sora.app.wiring.objects import remove_labels
@@ -66,6 +67,7 @@ class BackgroundJobs:
     def __init__(self, services: ServerServices, *, has_mail: bool) -> None:
         """Build the jobs. Without `has_mail`, these are only the jobs for certificates, which proxies need too."""
         self._services = services
+        self._node = None if services.configuration.database is None else make_node_settings(services.configuration)
         self._letsencrypt = services.configuration.active_letsencrypt
         self.mail_jobs = list(make_mail_jobs(services)) if has_mail else []
         self._uploader = next((job for job in self.mail_jobs if isinstance(job, Uploader)), None)
@@ -81,6 +83,8 @@ class BackgroundJobs:
     def _start_job(self, job: BackgroundWorker) -> None:
         job.guard_items(self._services.store.stuck_items, self._services.storage.objects)
         job.database_clock = self._services.store.database_clock
+        if self._node is not None:
+            job.list_other_nodes = partial(list_other_nodes, self._services.store.node_settings, self._node)
         if isinstance(job, _SLEEPING_JOBS):
             job.work_feed = self._services.store.feed
         job.startService()
@@ -200,8 +204,8 @@ def _make_cleanup_jobs(services: ServerServices, watch: WriterWatch) -> Iterator
     if ages != MessageAgeLimits():
         yield Expirer(store.retention, ages, clock=clock, batch_size=section.batch_size)
     records = {
-        "deliveries": (store.deliveries.expire_deliveries, section.delivery_retention),
-        "audit events": (store.audit_trail.expire_events, section.audit_retention),
+        "deliveries": (store.deliveries.expire_deliveries, "cleanup.delivery_retention", section.delivery_retention),
+        "audit events": (store.audit_trail.expire_events, "cleanup.audit_retention", section.audit_retention),
     }
     yield DayKeeper(records, clock=clock)
 

@@ -3,6 +3,7 @@
 import re
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Final
@@ -11,9 +12,11 @@ import attrs
 
 from sora import aio
 from sora.administration.operations.health import GIBIBYTE, SPACE_LOW, Status
+from sora.administration.setting_differences import DIFFERENCE_ADVICE, find_differences
 from sora.app.monitoring.health import DATABASE_SILENT, DATABASE_UNWRITABLE
 from sora.config.location import HOST_FILE
 from sora.config.servers import AUTOCONFIG
+from sora.core.errors import Temporary
 from sora.core.limits import FREE_SPACE_FACTOR
 from sora.core.listening import TcpAddress
 from sora.host.checks.examined_service import (
@@ -69,8 +72,20 @@ _QUEUE_STEPS: Final = (
 """Next steps by what the reason in Postfix's queue contains."""
 
 
-def check_settings(service: ExaminedService) -> list[DoctorFinding]:
-    """Check the configuration file as `config check` does."""
+async def check_settings(service: ExaminedService) -> list[DoctorFinding]:
+    """Check the configuration file as `config check` does, and that all running nodes have the same shared settings."""
+    findings: list[DoctorFinding] = await service.run_in_thread(_check_configuration_file, service)
+    if service.storage is None or service.configuration.database is None or service.is_on_proxy:
+        return findings
+    # `check_storage` reports a database that does not answer.
+    with suppress(Temporary):
+        for one in find_differences(await service.storage.store.node_settings.list_nodes(), service.clock.seconds()):
+            severity = RemarkSeverity.INFO if one.is_changing else RemarkSeverity.WARNING
+            findings.append(DoctorFinding(severity, str(one), DIFFERENCE_ADVICE))
+    return findings
+
+
+def _check_configuration_file(service: ExaminedService) -> list[DoctorFinding]:
     step = f"correct it in {service.config or HOST_FILE}, then run `systemctl reload sora`"
     return [
         DoctorFinding(remark.weight, f"{remark.where}: {remark.text}", step)

@@ -31,6 +31,7 @@ from sora.recovery.states import (
     is_watching_for_rival,
 )
 from sora.storage.interfaces.journal import JournalRecord
+from sora.storage.interfaces.node_settings import find_longest_period
 
 log = Logger()
 
@@ -195,7 +196,7 @@ class WriterWatch(BackgroundWorker):
             log.error("the journal has lost a base or a segment, and gets a new base", event="journal-broken")
             await self._journal.forget_base()
             return
-        before = time.time() - self._keep
+        before = time.time() - find_longest_period(await self.list_other_nodes(), "cleanup.grace_period", self._keep)
         if not await self.may_expire():
             return
         await expire_journal(self._objects, listing, before=before, kept=kept, is_abandoned=is_abandoned)

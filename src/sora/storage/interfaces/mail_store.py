@@ -67,6 +67,7 @@ from sora.storage.interfaces.model import (
     StoredFlags,
     TransferResult,
 )
+from sora.storage.interfaces.node_settings import NodeSettingsStore
 from sora.storage.interfaces.object_changes import ObjectChangeLog
 from sora.storage.interfaces.outbox import OutgoingQueue
 from sora.storage.interfaces.outlines import OutlineStore
@@ -538,6 +539,7 @@ class MailStore(TransactionalStore, Protocol):
     backups: Backups
     replication: ReplicationReader
     leases: LeaseStore
+    node_settings: NodeSettingsStore
     database_clock: DatabaseClock
     stuck_items: StuckItemStore
     certificates: CertificateStore

@@ -62,6 +62,7 @@ from sora.storage.postgres.maintenance.clock import PostgresClock
 from sora.storage.postgres.maintenance.consistency_checks import PostgresChecks
 from sora.storage.postgres.maintenance.journal import PostgresJournal
 from sora.storage.postgres.maintenance.leases import PostgresLeases
+from sora.storage.postgres.maintenance.node_settings import PostgresNodeSettings
 from sora.storage.postgres.maintenance.replication import PostgresReplication
 from sora.storage.postgres.maintenance.stuck_items import PostgresStuckItems
 from sora.storage.postgres.sql_store import StoragePolicy
@@ -180,6 +181,7 @@ class PostgresStore(MailStore):
         self.replication = PostgresReplication(self.database, settings, reactor)
         self.stuck_items = PostgresStuckItems(*parts)
         self.database_clock = PostgresClock(*parts)
+        self.node_settings = PostgresNodeSettings(*parts)
         self.leases = PostgresLeases(*parts)
         self.certificates = PostgresCertificates(*parts)
 
