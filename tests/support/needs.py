@@ -82,6 +82,7 @@ NEEDS: Final = {
     "mount": Need("mount", ("mount", "umount", "unshare")),
     "offlineimap": Need("offlineimap3", ("offlineimap",)),
     "postfix": Need("postfix", ("postfix", "postcat", "postconf", "postqueue", "smtp-source")),
+    "prometheus": Need("prometheus", ("prometheus",)),
     "promtool": Need("prometheus", ("promtool",)),
     "PyStemmer": Need(python_packages="pystemmer", is_met=lambda: importlib.util.find_spec("Stemmer")),
     "python-ldap": Need(

@@ -314,6 +314,39 @@ class PlaceComparisonTests(ComparisonCase):
         for first, second in zip(*numbers, strict=True):
             self.assertGreater(second, first + 5_000)
 
+    async def test_starts_skip_no_further_uids_until_a_node_has_served(self) -> None:
+        async def start_after_five_days() -> int:
+            self.sql("UPDATE journal_watch SET alive_at = NULL, visited_at = now() - interval '5 days'")
+            self.sql("UPDATE journal_watch SET skipped_by = 'an earlier start'")
+            await self.store.journal.forget_check(after_pause=60.0)
+            await self.start_without_place()
+            return (await self.find_mailbox("INBOX")).uid_next
+
+        first = await start_after_five_days()
+        self.assertEqual(await start_after_five_days(), first)
+        await self.store.journal.claim_period(20.0, writes_journal=True)
+        self.assertGreater(await start_after_five_days(), first + 4_000_000)
+
+    async def test_failure_of_the_mail_store_is_named_at_the_start_and_in_the_progress(self) -> None:
+        await self.restart()
+        await self.assert_state(WRITER)
+        for method in ("get", "read_size", "list_keys"):
+            self.patch(self.stored, method, lambda *_, **__: fail(ObjectStoreUnavailable("503")))
+        with capturedLogs() as events:
+            await self.make_check().check_at_start()
+        self.assertIn("mail's own object store", events[-1]["reason"])
+        with self.assertRaisesRegex(Temporary, "mail's own object store"):
+            await self.make_follower().step()
+
+    async def test_idle_server_notices_another_disk_within_one_period(self) -> None:
+        job = self.make_follower()
+        await self.follow(job)
+        target = await self.store.backups.read_target(self.describe_place().name)
+        for stays_idle in (True, False):
+            job._next_period, job._idle_periods = 1.0, signs._BUSY_PERIODS
+            self.assertEqual(await job._stay_idle(target), stays_idle)
+            await self.copies.delete([(await signs.read_newest_sign(self.copies)).key])
+
     async def claim_recipients(self) -> list[str]:
         self.sql("UPDATE outbox SET next_at = now()")
         return [message.recipient.partition("@")[0] for message in await self.store.outbox.claim(10, 600.0)]

@@ -68,7 +68,10 @@ class StuckItemTests(unittest.SynchronousTestCase):
 
     def test_kind_of_records_that_fails_does_not_keep_the_others(self) -> None:
         asked: list[float] = []
-        records = {"a": (lambda _: fail(Busy("locked")), 1.0), "b": (lambda age: succeed(asked.append(age)), 2.0)}
+        records = {
+            "a": (lambda _: fail(Busy("locked")), "a", 1.0),
+            "b": (lambda age: succeed(asked.append(age)), "b", 2.0),
+        }
         self.start(DayKeeper(records, clock=self.clock))
         self.assertEqual((asked, self.list_stuck()), ([2.0], ["a"]))
 

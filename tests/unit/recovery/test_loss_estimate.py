@@ -111,6 +111,20 @@ class LossEstimateTests(unittest.SynchronousTestCase):
         self.back_up(DIRECTORY)
         self.follow(DIRECTORY, complete_at=None, problem="it failed: Read-only file system")
         self.assert_estimate(SINCE_THE_BACKUP, needs_attention=True, step="`ReadWritePaths=-/mnt`")
+        self.assertIn("repair the file system", self.estimate().next_step)
+
+    def test_outage_of_the_mail_bucket_is_not_blamed_on_the_backups(self) -> None:
+        self.back_up()
+        self.follow(problem="the mail's own object store cannot be read: 503")
+        self.assert_estimate(f"a restore from {BUCKET};", needs_attention=True, step="doctor storage")
+        self.follow(behind=90)
+        self.patch(self.store.journal, "measure_lag", lambda: succeed(80.0))
+        self.assert_estimate("the journal is behind too", needs_attention=True, step="doctor server storage")
+
+    def test_figures_of_an_exchanged_disk_count_only_once_it_has_caught_up(self) -> None:
+        self.back_up()
+        self.follow(position=None)
+        self.assert_estimate("once the server has copied what is missing there")
 
     def test_place_needs_attention_from_a_minute_behind(self) -> None:
         self.back_up()

@@ -70,6 +70,14 @@ class RunningTests(CliTestCase):
         self.assertEqual(self.admin("affinity", "get", "--user", "nobody@example.org").exit_code, 1)
         self.assertEqual(self.opened, [])
 
+    def test_drain_warns_of_a_pool_whose_other_backend_is_down(self) -> None:
+        row = {"proxy": "imap", "backend": "one:143", "connections": 0, "trouble": ""}
+        states = (("a", "drained"), ("a", "unready"), ("b", "drained"), ("b", "serves"))
+        self.answers["backends list"] = [[row | {"pools": [pool], "state": state} for pool, state in states]]
+        for command in ("drain", "maintenance"):
+            self.answers[f"backends {command}"] = [None]
+            self.assertIn("no backend is left for imap (pool a), so", self.admin("backends", command, "one").stderr)
+
     def test_auth_cache_status_shows_entries_and_hits(self) -> None:
         self.answers["sign-ins"] = [{"entries": 2, "hits": 3, "misses": 1}, None]
         self.assertRegex(self.run_ok("auth-cache", "status"), r"remembered +2\nhits +3 \(75.0 %\)")

@@ -2,7 +2,6 @@
 
 import json
 import os
-from typing import Any
 
 from twisted.internet.defer import succeed
 
@@ -27,9 +26,7 @@ class CommandTests(CliTestCase):
     def setUp(self) -> None:
         super().setUp()
         # The clock has no threads.
-        clock: Any = self.clock
-        clock.getThreadPool = lambda: None
-        self.patch(examination.aio, "run_in_thread", lambda _, __, function, service: succeed(function(service)))
+        self.patch(examination.aio, "run_in_own_thread", lambda _, function, service: succeed(function(service)))
         self.patch(examination, "DnsClient", lambda *_: None)
         self.patch(examination, "CHECKS", {"ports": find_problems, "dns": fail, "clock": lambda _: []})
 

@@ -4,7 +4,6 @@ import os
 from collections.abc import Callable, Sequence
 from email import message_from_bytes, policy
 from email.message import EmailMessage
-from typing import Any
 
 from twisted.internet.defer import maybeDeferred, succeed
 
@@ -33,9 +32,7 @@ class ReportTests(CliTestCase):
         super().setUp()
         self.create("ann@example.org")
         self.config.write_text(f'{CONFIG}[doctor]\nreport_to = "you@example.net"\n')
-        clock: Any = self.clock
-        clock.getThreadPool = lambda: None
-        self.patch(examination.aio, "run_in_thread", lambda _, __, function, *values: maybeDeferred(function, *values))
+        self.patch(examination.aio, "run_in_own_thread", lambda _, function, *values: maybeDeferred(function, *values))
         self.patch(examination, "DnsClient", lambda *_: None)
         self.findings: dict[str, list[DoctorFinding]] = {}
         self.ran: list[str] = []

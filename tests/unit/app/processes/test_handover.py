@@ -25,6 +25,7 @@ DIGESTS: Final = {
     "handover-6": "b5a9f7626790d1c8",
     "handover-7": "17f2462a486fcfa4",
     "handover-8": "92d557397fdfa15f",
+    "handover-9": "48fbb9d4e1b624b4",
 }
 """The digest of `describe_handover` for each version. That of a released version must not change."""
 

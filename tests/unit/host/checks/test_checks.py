@@ -10,6 +10,7 @@ from sora.core.account_states import AccountKind
 from sora.core.errors import ObjectStoreUnavailable
 from sora.host.checks.host_probe import DiskSpace, WaitingMail
 from sora.host.configuration_check import RemarkSeverity
+from sora.host.reports.history import FindingHistory
 from sora.host.setup.dkim_keys import DkimRecord
 from sora.host.setup.postfix_domains import OWN_TRANSPORT
 from sora.host.setup.self_test import TrialFailed, TrialMailMissing
@@ -90,6 +91,26 @@ class HostTests(DoctorTestCase):
         self.assertEqual([one.text for one in self.examine("disk")], ["only 1.0 of 100 GiB are free at /mnt/backup"])
         spaces["/mnt/backup"] = DiskSpace(device=2, free=50 * GIB, total=100 * GIB, lacks_inodes=True)
         self.assertEqual([one.text for one in self.examine("disk")], ["nearly all inodes are used at /mnt/backup"])
+
+    def test_directory_that_hangs_is_an_error_only_if_it_has_mail(self) -> None:
+        self.config_text += '[backup]\nplace = "/mnt/backup"\n'
+        self.service["run_in_thread"] = lambda *_: fail(TimeoutError())
+        findings = self.examine("disk")
+        self.assertEqual((findings[-1].text, findings[-1].severity), ("/mnt/backup does not answer", WARNING))
+        history = FindingHistory()
+        history.record_check("disk", findings, 0.0, is_complete=True)
+        self.assertEqual([one.severity for one in history.findings], ["error", "error"])
+
+    def test_stuck_journal_is_an_error_that_two_runs_confirm_whatever_the_store_answers(self) -> None:
+        history = FindingHistory()
+        for job, error in (("catalogue", "request abc"), ("catalogue", "request def")):
+            self.storage.store.stuck_items.delay(job, ["all work"], error, shown=60.0)
+            history.record_check("storage", self.examine("storage"), 0.0, is_complete=True)
+        self.assertEqual([(one.is_urgent, one.is_confirmed) for one in history.findings], [(True, True)])
+
+    def test_advice_for_a_damaged_body_does_not_depend_on_the_stored_text(self) -> None:
+        self.storage.store.stuck_items.delay("verification", ["body 7"], "any words", shown=60.0)
+        self.assert_next_step("restore --bodies", about="body 7", severity=WARNING)
 
     def test_doctor_warns_about_an_unsynchronized_clock(self) -> None:
         self.host.synchronized = False
@@ -174,7 +195,7 @@ class OutgoingMailTests(DoctorTestCase):
 
     def test_doctor_reports_a_relay_that_refuses_connections(self) -> None:
         self.successResultOf(self.storage.store.outbox.record_relay_state("Connection refused", 5.0))
-        self.assert_next_step("relay retry --all", about="the relay accepts no mail: Connection refused")
+        self.assert_next_step("leaves by itself", about="the relay accepts no mail: Connection refused")
 
     def test_doctor_warns_of_mail_that_a_restore_has_stopped(self) -> None:
         outbox = self.storage.store.outbox
@@ -272,7 +293,7 @@ class MailTests(DoctorTestCase):
         self.patch(self.storage.store.journal, "read_record", lambda: succeed(record))
         for check in ("journal", "addresses"):
             (finding,) = self.examine(check)
-            self.assertEqual(finding.next_step, "another database has written the newest segment")
+            self.assertIn("another database has written the newest segment", finding.next_step)
 
     def test_doctor_reports_that_mail_waits_while_the_object_store_cannot_rule_out_a_restore(self) -> None:
         self.patch(type(self.storage), "compare_with_journal", lambda _: fail(ObjectStoreUnavailable("no answer")))

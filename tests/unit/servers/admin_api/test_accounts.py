@@ -15,6 +15,8 @@ from tests.unit.servers.admin_api.api_case import ApiTestCase
 
 ANN = "/accounts/ann@example.org"
 
+OPTIONAL_COMPONENTS = {Component.USER_DIRECTORY, Component.CELLS, Component.SETTINGS, Component.CLUSTER}
+
 
 class AccountsApiTests(ApiTestCase):
     def create(self, email: str = "ann@example.org", **more: object) -> object:
@@ -190,7 +192,7 @@ class AccountsApiTests(ApiTestCase):
         told = self.call_ok("GET", "/health/overview")
         self.assertEqual(
             (told["healthy"], told["overall_status"], told["healthy_count"]),
-            (True, "healthy", len(set(Component) - {Component.USER_DIRECTORY, Component.CELLS, Component.CLUSTER})),
+            (True, "healthy", len(set(Component) - OPTIONAL_COMPONENTS)),
         )
         self.services.storage.objects.is_unavailable = True  # type: ignore[attr-defined]
         told = self.call_ok("GET", "/health/overview")
@@ -234,7 +236,7 @@ class AccountsApiTests(ApiTestCase):
         told = self.call_ok("GET", "/health/servers/MX.example.org")
         self.assertEqual(
             (told["hostname"], told["count"]),
-            ("mx.example.org", len(set(Component) - {Component.USER_DIRECTORY, Component.CELLS, Component.CLUSTER})),
+            ("mx.example.org", len(set(Component) - OPTIONAL_COMPONENTS)),
         )
         self.services.storage.objects.is_unavailable = True  # type: ignore[attr-defined]
         one = self.call_ok("GET", "/health/servers/localhost/components/objects")

@@ -52,6 +52,12 @@ class CountingTests(unittest.SynchronousTestCase):
         """Return hits, misses and shared answers of this test."""
         return [self.cache(name) - self.before[name] for name in CACHE]
 
+    def test_answer_counts_for_other_addresses_only_if_the_service_is_not_told_them(self) -> None:
+        for self.lookup.url, counts in (("http://x/$email", [2, 1, 0]), ("http://x/$email/$ip", [3, 3, 0])):
+            for peer in ("192.0.2.1", "192.0.2.2", "192.0.2.1"):
+                self.successResultOf(Deferred.fromCoroutine(self.lookup.look_up("ann", peer)))
+            self.assertEqual(self.read_cache_counts(), counts)
+
     def test_proxy_counts_each_result_of_the_http_routing_lookup_in_a_metric(self) -> None:
         for said, result in (
             ((200, {"server": "one"}), "success"),

@@ -1,7 +1,7 @@
 """Leases in PostgreSQL, timed by the server's clock.
 
-The table `leases` also has the rows of `node_settings`, `cells/running_nodes` and `moves/deletion_notes`. Released nodes
-read and write them there during a rolling upgrade.
+The table `leases` also has the rows of `node_settings`, `cells/running_nodes` and `moves/deletion_notes`. Released
+nodes read and write them there during a rolling upgrade.
 """
 
 from typing import Final
