@@ -123,8 +123,8 @@ class RecordedServer:
             "sora.toml": _CONFIGURATION.format_map(places | self._ports),
         }.items():
             (self._folder / name).write_text(text)
-        ports = list(self._ports.values())[:3]
-        stack.callback(stop_sora, start_sora(self._folder / "sora.toml", self._folder / "log", ports=ports))
+        self._start_server()
+        stack.callback(lambda: stop_sora(self._process))
         self._operator = {"Authorization": f"Bearer {_KEY}"}
         for call in installation.list_calls():
             self._ask_as_operator(*call)
@@ -134,6 +134,10 @@ class RecordedServer:
         self.callers = self._sign_callers_in()
         """The header fields of each caller, by the interface and the caller's name."""
         self._snapshot = RowSnapshot(database)
+
+    def _start_server(self) -> None:
+        ports = [port for name, port in self._ports.items() if name != "relay"]
+        self._process = start_sora(self._folder / "sora.toml", self._folder / "log", ports=ports)
 
     def _send_request(self, interface: str, method: str, path: str, headers: dict[str, str], body: Any) -> Any:
         return request((_HOST, self._ports[interface]), method, _BASES[interface] + path, headers, body)[:2]
@@ -168,6 +172,10 @@ class RecordedServer:
         result = {"status": status, "fields": sorted(list_fields(answer)), "text": str(answer)[:300], "mail": {}}
         if call.is_changing and status < 400:
             result["mail"] = self.trace_messages()
+            if MESSAGE_ID in str(call.values):
+                # A server does not expect a removed message to return under its UID.
+                stop_sora(self._process)
+                self._start_server()
         return result
 
     def _call_operation(self, call: SampleCall, values: dict[str, Any], headers: dict[str, str]) -> tuple[int, Any]:
