@@ -10,8 +10,8 @@ from etc.cluster.generate import TEMPLATES, generate_files
 from twisted.trial import unittest
 
 from sora.config.load import parse_configuration
-from tests.cluster.programs import list_missing_programs
 from tests.cluster.mail_load import AccountRecord, StoredLetter
+from tests.cluster.programs import list_missing_programs
 from tests.support.needs import require
 
 
