@@ -80,6 +80,14 @@ def decode_script(octets: bytes) -> tuple[str, str | None]:
     return text.replace("\r\n", "\n").replace("\r", "\n"), warning
 
 
+def find_encoding(octets: bytes) -> tuple[bytes, str]:
+    """Return a script's byte-order mark, which may be empty, and the encoding in which `decode_script` reads it."""
+    for mark, name in _BYTE_ORDER_MARKS:
+        if octets.startswith(mark):
+            return mark, name
+    return b"", "utf-8" if decode_script(octets)[1] is None else "cp1252"
+
+
 def _decode_marked(octets: bytes, name: str) -> str:
     try:
         return octets.decode(name)
@@ -173,6 +181,11 @@ def parse_script(text: ScriptText, start: int = 0, end: int | None = None) -> li
     Raises `ScriptInvalid` at the first syntax error.
     """
     return _ScriptParser(text, start, len(text.text) if end is None else end).read_commands(0)
+
+
+def find_token_end(text: ScriptText, at: int) -> int:
+    """Return the offset after the token that begins at an offset."""
+    return next(_TOKEN.finditer(text.text, at)).end()
 
 
 def _read_tokens(source: ScriptText, start: int, end: int) -> Iterator[tuple[str, str, int]]:
