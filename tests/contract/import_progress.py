@@ -17,3 +17,12 @@ class ImportProgressContract(StoreContract):
         self.assertEqual(await progress.read_pages(self.account, "a"), [b"two"])
         for account, folder in ((self.account, "b"), (bob, "a")):
             self.assertEqual(await progress.read_pages(account, folder), [b"\0\xff", b"two"])
+
+    async def test_unmoved_heads_omit_accounts_that_were_switched(self) -> None:
+        progress = self.store.import_progress
+        await progress.write_pages(self.account, "a", {0: b"head", 1: b"page"})
+        await progress.write_pages(self.account, "b", {0: b"other"})
+        self.assertEqual(await progress.read_unmoved_heads("a"), [b"head"])
+        await self.store.accounts.pause(self.account, 30)
+        await self.store.accounts.move_to_backend(self.account, "", is_served_here=True)
+        self.assertEqual(await progress.read_unmoved_heads("a"), [])

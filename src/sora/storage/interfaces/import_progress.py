@@ -18,6 +18,9 @@ class ImportProgressStore(Protocol):
     def read_heads(self, account: AccountId) -> "Deferred[dict[str, bytes]]":
         """Return the `HEAD_PAGE` of each folder."""
 
+    def read_unmoved_heads(self, folder: str) -> "Deferred[list[bytes]]":
+        """Return the `HEAD_PAGE` of a folder for all accounts that are neither deleted nor switched to this server."""
+
     def read_pages(self, account: AccountId, folder: str) -> "Deferred[list[bytes]]":
         """Return the other pages of a folder, in their order."""
 

@@ -11,6 +11,10 @@ from sora.storage.postgres.sql_store import SqlStore
 _READ_HEADS: Final = SqlStatement(
     "SELECT folder, data FROM import_progress WHERE account_id = %(account)s AND page = 0"
 )
+_READ_UNMOVED_HEADS: Final = SqlStatement("""
+SELECT p.data FROM accounts AS a JOIN import_progress AS p ON p.account_id = a.id
+ WHERE p.folder = %(folder)s AND p.page = 0 AND a.moved_at IS NULL AND a.deleted_at IS NULL
+""")
 _READ_PAGES: Final = SqlStatement("""
 SELECT data FROM import_progress WHERE account_id = %(account)s AND folder = %(folder)s AND page > 0 ORDER BY page
 """)
@@ -32,6 +36,10 @@ class PostgresImportProgress(SqlStore):
     @returns_deferred
     async def read_heads(self, account: AccountId) -> dict[str, bytes]:
         return {folder: bytes(data) for folder, data in await self._database.fetch(_READ_HEADS, {"account": account})}
+
+    @returns_deferred
+    async def read_unmoved_heads(self, folder: str) -> list[bytes]:
+        return [bytes(row[0]) for row in await self._database.fetch(_READ_UNMOVED_HEADS, {"folder": folder})]
 
     @returns_deferred
     async def read_pages(self, account: AccountId, folder: str) -> list[bytes]:
