@@ -1,6 +1,5 @@
 """A migration from Dovecot to sora and back loses neither mail nor changes made in the meantime."""
 
-import os
 import re
 import shutil
 import smtplib
@@ -11,6 +10,7 @@ from unittest import mock
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
+from sora.migration.maildir import writing
 from sora.migration.maildir.writing import make_mailbox
 from sora.migration.safe_files import open_folder
 from tests.integration.clients.dovecot_server import PASSWORD
@@ -43,7 +43,9 @@ class LiveMoveTests(MovingTests):
         with open_folder(str(copy if copy.exists() else self.copies.parent / ANNA / "Maildir")) as root:
             for name, finished_count in ((".Drafts", 3), (".Sent", 1), (".Junk", 0)):
                 outcomes = [*[mock.DEFAULT] * finished_count, SystemExit]
-                with mock.patch("os.fchown", mock.Mock(wraps=os.fchown, side_effect=outcomes)):
+                with mock.patch.object(
+                    writing, "_set_owner", mock.Mock(wraps=writing._set_owner, side_effect=outcomes)
+                ):
                     self.assertRaises(SystemExit, make_mailbox, root, name)
         self.assertEqual(await in_thread(self.migrate, *TO_DOVECOT), 0, self.said)
         await self.assert_nothing_lost(sender, reader)
