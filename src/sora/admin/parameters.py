@@ -127,6 +127,13 @@ def parse_patterns(_: click.Context, __: click.Parameter, values: tuple[str, ...
     return tuple(pattern for value in values for pattern in value.split(",") if pattern)
 
 
+exclude_option = click.option(
+    "--exclude",
+    "excluded",
+    multiple=True,
+    callback=parse_patterns,
+    help="Not these mailboxes, nor those below: Junk,Old*.",
+)
 patterns_option = click.option(
     "--mailbox-filter", "patterns", multiple=True, callback=parse_patterns, help="Only these mailboxes: INBOX,Work*."
 )

@@ -44,6 +44,10 @@ class AccountReport:
             self.balance = ImportBalance()
         return self.balance
 
+    def restart_comparison(self) -> None:
+        """Forget what a run has found, but not what it has changed, before it goes through the source again."""
+        self.balance, self.mailboxes, self.known, self.problems, self.remarks = ImportBalance(), 0, 0, [], []
+
     def close_balance(self) -> None:
         """Draw the verdict. Except in a dry run, whatever is missing is a problem, even if no reason is known."""
         if self.balance is not None:

@@ -4,13 +4,36 @@ An import counts what the source has before it copies, and then counts what it f
 It never counts what is missing: that is the remainder. So whatever an import overlooks or fails at shows as missing.
 """
 
-from typing import Final
+from enum import Enum
 
 import attrs
 
-NOT_CHOSEN_TEXT: Final = "not chosen by the options"
-REMOVED_HERE_TEXT: Final = "copied earlier, and then moved or deleted here"
-VIEW_TEXT: Final = "a second view of mail in other mailboxes"
+
+class OmissionReason(Enum):
+    """Why something is left out: a text, and the option or command that brings it, if there is one."""
+
+    NOT_CHOSEN = "not chosen by the options", "a wider --mailbox-filter"
+    OTHER_DATE = "not chosen by the options", "a run without --start-date and --end-date"
+    EXCLUDED = "excluded by the options", "a run without --exclude"
+    REMOVED_HERE = "copied earlier, and then moved or deleted here", "--force-reimport"
+    REMOVED_AFTER_MOVE = "copied earlier, and then moved or deleted here", "import-maildir --force-reimport"
+    DELETED_THERE = "deleted there", ""
+    WAITING = "it has arrived during this run, and waits for the next", "the next run"
+    SECOND_VIEW = "a second view of mail in other mailboxes", ""
+    SHARED = "mail of other users, or public; --shared copies it", "--shared"
+    SHARED_IN_DOVECOT = "mail of other users, which moves with them, or public, for `import-maildir --public`", ""
+    OTHER_MAILDIR = "the Maildir of another user, which needs an import of its own", ""
+    EMPTY_ELSEWHERE = "empty, and in a namespace with another location", "pull"
+    GROUPWARE = "appointments, contacts or tasks, which Exchange does not send by IMAP", ""
+    NO_MAIL = "no mail", ""
+    SERVER_FILTER = "part of Dovecot's configuration", ""
+    FILTER_CHANGED = "changed or deleted here", "--force-reimport"
+    FILTER_BEFORE_MOVE = "a script of this name was written here", "a run after deleting those here"
+    FILTER_AFTER_MOVE = "the user has moved, and manages the filters here", ""
+
+    def __init__(self, text: str, remedy: str) -> None:
+        self.text = text
+        self.remedy = remedy
 
 
 @attrs.define
@@ -34,6 +57,14 @@ class ImportOmission:
     messages: int = 0
     mailboxes: int = 0
     scripts: int = 0
+    files: int = 0
+    remedy: str = ""
+    """The option or command that brings it; empty if there is none."""
+
+    def list_amounts(self) -> list[str]:
+        """Return the numbers that are not zero, each with the name of what it counts."""
+        counts = {"messages": self.messages, "mailboxes": self.mailboxes, "filter scripts": self.scripts}
+        return [f"{count:,} {name}" for name, count in (counts | {"files": self.files}).items() if count]
 
 
 @attrs.define
@@ -46,6 +77,8 @@ class ImportBalance:
     scripts: BalanceLine | None = None
     """None: the source does not show its filter scripts."""
     omissions: list[ImportOmission] = attrs.Factory(list)
+    exceptions: list[str] = attrs.Factory(list)
+    """Further things that may exist only at the source, and that the lines do not count."""
     may_hide_mail: bool = False
     """Whether the source may have more than was counted. A remark of the report says why."""
     is_complete: bool = False
@@ -56,28 +89,35 @@ class ImportBalance:
     def leave_out(
         self,
         place: str,
-        reason: str,
+        reason: OmissionReason,
         *,
         messages: int = 0,
         mailboxes: int = 0,
         scripts: int = 0,
-        has_other_copy: bool = False,
+        files: int = 0,
     ) -> None:
         """Record that things which were counted at the source are left out on purpose."""
-        if not (messages or mailboxes or scripts):
+        if not (messages or mailboxes or scripts or files):
             return
-        omission = next((omission for omission in self.omissions if omission.reason == reason), None)
+        omission = next((one for one in self.omissions if (one.reason, one.remedy) == reason.value), None)
         if omission is None:
-            self.omissions.append(omission := ImportOmission(reason, has_other_copy))
-        if omission.places[-1:] != [place]:
+            omission = ImportOmission(reason.text, reason is OmissionReason.SECOND_VIEW, remedy=reason.remedy)
+            self.omissions.append(omission)
+        if files or place not in omission.places:
             omission.places.append(place)
         omission.messages += messages
         omission.mailboxes += mailboxes
         omission.scripts += scripts
+        omission.files += files
         self.messages.left_out += messages
         self.mailboxes.left_out += mailboxes
         if self.scripts is not None:
             self.scripts.left_out += scripts
+
+    def add_exception(self, text: str) -> None:
+        """Name something that the verdict does not cover."""
+        if text not in self.exceptions:
+            self.exceptions.append(text)
 
     def count_mailbox(self, messages: int) -> None:
         """Count a mailbox of the source, and its messages."""
@@ -104,7 +144,11 @@ class ImportBalance:
         elif not self.is_complete:
             self.verdict = "Some mail may exist only at the source, because not everything could be checked."
         else:
-            exceptions = ["what was left out"] * any(not omission.has_other_copy for omission in self.omissions)
-            exceptions += ["any filter scripts"] * (self.scripts is None)
+            exceptions = [
+                f"{one.list_amounts()[0]} left out ({f'{one.remedy} brings them' if one.remedy else one.reason})"
+                for one in self.omissions
+                if not one.has_other_copy
+            ]
+            exceptions += ["any filter scripts"] * (self.scripts is None) + self.exceptions
             ending = f", except {' and '.join(exceptions)}" if exceptions else ""
             self.verdict = f"Nothing exists only at the source{ending}."

@@ -64,9 +64,7 @@ class FilesTests(AdminCase):
         (self.mail / "photo.jpg").write_bytes(b"\xff\xd8")
         report = await self.run_import()
         self.assertEqual((report.messages, len(report.remarks)), (4, 1))
-        self.assertEqual(
-            [problem.rpartition(": ")[2] for problem in report.problems], ["it is neither an mbox nor a message"]
-        )
+        self.assertEqual(report.problems, [])
         self.assertEqual(await self.read_flags(), {"INBOX": [SEEN | FLAGGED, SEEN, SEEN], "Work/2024": [SEEN]})
         again = await self.run_import()
         self.assertEqual((again.messages, again.known), (0, 4))

@@ -103,7 +103,7 @@ class RoundTripTests(MaildirCase):
         self.assertEqual(((await self.run_import()).deleted, (await self.row()).messages), (0, 2))
         (self.made.path / "cur" / "new:2,S").write_bytes(mail("Three"))
         report = await self.run_import(delete=True)
-        self.assertEqual((report.deleted, report.messages, (await self.row()).messages), (1, 1, 2))
+        self.assertEqual((report.deleted, report.messages, (await self.row()).messages), (3, 1, 2))
         names = [row.name for row in (await self.store.mailboxes.read_listing(self.account)).mailboxes]
         self.assertNotIn("Old", names)
 
@@ -385,7 +385,7 @@ class SubscriptionTests(MaildirCase):
             b"INBOX.Clients\rINBOX.Work.2026\rSent Items ",
         ):
             (self.made.path / "subscriptions").write_bytes(data)
-            report = await self.run_import()
+            report = await self.run_import(again=True)
             self.assertEqual(report.problems, [])
             self.assertEqual(await self.subscriptions(), {"Clients", "Work/2026", "Sent Items "})
             for name in await self.subscriptions():

@@ -16,6 +16,7 @@ from sora.mail.storing import batches
 from sora.mail.storing.importing import IMPORT_ACTOR
 from sora.migration.pull.pull_account import pull_accounts
 from sora.migration.pull.pull_context import PullOptions
+from sora.migration.pull.remote import RemoteReader
 from sora.migration.pull.remote_session import RemoteAccount
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.model import FetchWant, FlagChange
@@ -38,7 +39,7 @@ class PullCase(ServiceTests):
         await super()._set_up()
         self.bob = await self.store.accounts.create(BOB, "{BLF-CRYPT}x", DEFAULT_MAILBOXES)
 
-    async def run_pull(self, **chosen: Any) -> AccountReport:
+    async def run_pull(self, target: str = BOB, **chosen: Any) -> AccountReport:
         """Pull Anna's mail into Bob's account, and return the report."""
         given = {"port": self.port, "tls": "none", "secret": Secret(PASSWORD)}
         given |= {name: chosen.pop(name) for name in ("port", "tls", "secret", "oauth", "master") if name in chosen}
@@ -48,7 +49,7 @@ class PullCase(ServiceTests):
         try:
             here, configuration = OpenStores(self.store, objects), parse_configuration(self.text())
             async with open_bulk_run(here, configuration, reactor, on_report=reports.append) as run:
-                await pull_accounts(run, [(BOB, ANNA)], server, options)
+                await pull_accounts(run, [(target, ANNA)], server, options)
         finally:
             await objects.close()
         return reports[0]
@@ -82,6 +83,16 @@ class PullTests(PullCase):
         opened = await self.store.mailboxes.open(account, name, claim_recent=False)
         row, columns = opened.mailbox, opened.columns
         return row.uid_validity, row.uid_next, list(columns.uids), list(columns.flags), columns.keywords, row.size
+
+    @long_test
+    async def test_account_is_not_copied_into_itself_but_from_another_server_with_the_same_ids(self) -> None:
+        await in_thread(self.fill)
+        report = await self.run_pull(ANNA)
+        self.assertEqual((report.mailboxes, report.open_balance().is_complete), (0, False))
+        self.assertIn("the account here itself", report.problems[0])
+        inbox = await self.store.mailboxes.find(self.bob, "INBOX")
+        self.patch(RemoteReader, "read_inbox_id", lambda _: b"INBOX (MAILBOXID (F%d))" % inbox.id)
+        self.assertEqual((await self.run_pull()).messages, 9)
 
     @long_test
     async def test_import_from_an_imap_server_preserves_uids_and_fetches_only_new_mail_when_repeated(self) -> None:

@@ -151,3 +151,23 @@ class DovecotLayoutTests(AccountCase):
         self.assert_balance(report := self.migrate(), source=4, here=3, missing=1)
         self.assertIn("public/News", report.open_balance().omissions[0].places)
         self.assertEqual(report.remarks, ["example.com: it is called example_com here"])
+
+    @long_test
+    def test_user_without_mail_arrives_but_a_maildir_that_has_vanished_is_a_problem(self) -> None:
+        self.start_dovecot("maildir:~/Maildir")
+        shutil.rmtree(self.data / ANN)
+        self.assert_balance(self.migrate(dry_run=True))
+        self.assert_balance(self.migrate())
+        shutil.rmtree(self.data / ANN)
+        self.assertIn("is its disk mounted", self.migrate().problems[0])
+
+    @long_test
+    def test_mdbox_below_the_prefix_inbox_arrives_with_its_automatic_mailboxes(self) -> None:
+        self.start_dovecot("mdbox:~/mdbox")
+        with self.config.open("a") as file:
+            file.write("namespace inbox {\nprefix = INBOX/\nmailbox Spam {\nauto = subscribe\n}\n}\n")
+        self.assert_balance(self.migrate(), source=2, here=2)
+        self.assertEqual((self.count_mail(), self.row("Spam").subscribed), ({"INBOX": 1, "Post": 1}, True))
+        dovecot = Dovecot(str(self.config))
+        dovecot.restore_copy(ANN, str(self.data / "staging" / ANN))
+        self.assertEqual(dovecot.count_messages(ANN), {"INBOX": 1, "INBOX/Post": 1, "INBOX/Spam": 0})

@@ -38,7 +38,8 @@ class MaildirBalanceTests(AccountCase):
             "messages: 3 at the source, 2 here, 1 left out, 0 missing",
             "mailboxes: 2 at the source, 1 here, 1 left out, 0 missing",
             "left out: Work (1 messages, 1 mailboxes): not chosen by the options",
-            "Nothing exists only at the source, except what was left out and any filter scripts.",
+            "Nothing exists only at the source, except 1 messages left out (a wider --mailbox-filter brings them) "
+            "and any filter scripts.",
         ]
         self.assertEqual(format_balance(self.run_import(patterns=("INBOX",)).open_balance()), expected)
 
@@ -115,3 +116,21 @@ class FileBalanceTests(AccountCase):
     def test_unreadable_file_may_hide_mail(self) -> None:
         (self.folder / "old.pst").write_bytes(b"!BDN")
         self.assertIn("may exist only at the source", self.run_import().open_balance().verdict)
+
+    def test_other_files_are_counted_and_leave_the_import_complete(self) -> None:
+        (self.folder / "Work.mozmsgs").mkdir()
+        (self.folder / "Work.mozmsgs/1.wdseml").write_bytes(b"From: a@example.org\nDate: today\n\nThe begin")
+        (self.folder / "All Contacts.vcf").write_bytes(b"BEGIN:VCARD\r\n")
+        (self.folder / "Envelope Index").write_bytes(b"SQLite format 3\0")
+        self.assert_balance(report := self.run_import(), source=2, here=2)
+        self.assertIn("3 files left out (no mail)", report.open_balance().verdict)
+
+    def test_mailboxes_and_unreadable_files_can_be_excluded(self) -> None:
+        (self.folder / "old.pst").write_bytes(b"!BDN")
+        self.assert_balance(self.run_import(excluded=("Work", "*.pst")), source=2, left_out=2)
+        self.assertEqual(self.count_mail(), {})
+
+    def test_folder_of_readpst_that_version_1_2_has_imported_is_not_copied_twice(self) -> None:
+        (self.folder / "Work/mbox").write_bytes(b"From - Mon Jan 05 10:00:00 2026\r\n" + mail("third"))
+        self.run_import(into="Work/mbox")
+        self.assertEqual(self.run_import().known, 1)

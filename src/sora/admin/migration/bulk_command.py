@@ -100,8 +100,7 @@ def format_balance(balance: ImportBalance) -> list[str]:
         if balance.mailboxes.source or line.source
     ]
     for omission in balance.omissions:
-        counts = {"messages": omission.messages, "mailboxes": omission.mailboxes, "filter scripts": omission.scripts}
-        amount = ", ".join(f"{count:,} {name}" for name, count in counts.items() if count)
+        amount = ", ".join(omission.list_amounts())
         lines.append(f"left out: {format_places(omission.places)} ({amount}): {omission.reason}")
     return [*lines, balance.verdict]
 

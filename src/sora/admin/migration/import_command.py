@@ -8,7 +8,7 @@ import click
 
 from sora.admin.audit_rules import RECORDED_TEXT
 from sora.admin.invocation import Invocation, pass_invocation
-from sora.admin.parameters import email_option, message_max_option, progress_option, size_callback
+from sora.admin.parameters import email_option, exclude_option, message_max_option, progress_option, size_callback
 from sora.admin.terminal import dry_run_option, json_option
 from sora.migration.mail_files.gmail_labels import MEANINGS, make_label_meanings
 
@@ -43,6 +43,7 @@ def _parse_labels(_: click.Context, __: click.Parameter, values: tuple[str, ...]
     metavar="LABEL=MEANING",
     help="The meaning of one of Gmail's own labels in an unknown language: 'Ungelesen=unread' (repeatable).",
 )
+@exclude_option
 @message_max_option
 @click.option(
     "--unpacked-max",

@@ -1,5 +1,7 @@
 """`sora-admin import-maildir` and `export-maildir`: copy mail between Maildirs and accounts."""
 
+import os
+import re
 import shlex
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import UTC, datetime, timedelta
@@ -7,11 +9,13 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+import attrs
 import click
 
 from sora.admin.audit_rules import ACCOUNT_TEXT, PRIVATE_TEXT, RECORDED_TEXT, reads_only
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import (
+    exclude_option,
     jobs_option,
     make_callback,
     message_max_option,
@@ -99,6 +103,28 @@ def read_users(email: str | None, path: str | None, users: Any) -> list[tuple[st
     return pairs
 
 
+def find_sieve_paths(template: str | None, accounts: Sequence[tuple[str, str]]) -> dict[str, str]:
+    """Return the path of each account's filter scripts. Raises `click.UsageError` if two would share one."""
+    if template is None:
+        return {}
+    has_fields = re.search(r"\{(user|name|domain)\}", template) is not None
+    paths = {}
+    for address, _ in accounts:
+        name, _sign, domain = (user := re.sub(r"/|\A\.|\{", "_", address)).rpartition("@")
+        path = template.replace("{user}", user).replace("{name}", name).replace("{domain}", domain)
+        own_path = os.path.join(path, user)
+        paths[address] = own_path if not has_fields and (len(accounts) > 1 or os.path.isdir(own_path)) else path
+    if len(set(map(os.path.realpath, paths.values()))) < len(paths):
+        raise click.UsageError(f"--sieve-path is the same for several accounts. {_SIEVE_FIELDS_TEXT}")
+    return paths
+
+
+_SIEVE_FIELDS_TEXT: Final = "In the path, {user} stands for the address, and {name} and {domain} for its parts."
+separator_option = click.option(
+    "--sieve-separator",
+    type=click.Choice([".", "/"]),
+    help="The other server's hierarchy separator, for the names of mailboxes in filter scripts.",
+)
 users_options: Final = (
     click.option("--email", help="The account, by any of its addresses.", type=ACCOUNT_TEXT),
     click.option("--path", "--maildir-path", "path", type=click.Path(file_okay=False), help="The Maildir."),
@@ -136,7 +162,15 @@ def with_options(options: Sequence[Callable[[F], F]]) -> Callable[[F], F]:
     is_flag=True,
     help="Keep UIDs and UIDVALIDITY, so that mail clients need not fetch all mail again.",
 )
-@click.option("--sieve-path", "--sieve", "sieve_path", help="A filter script, or a folder of them.", type=RECORDED_TEXT)
+@click.option(
+    "--sieve-path",
+    "--sieve",
+    "sieve_path",
+    help=f"A filter script, or a folder of them. {_SIEVE_FIELDS_TEXT}",
+    type=RECORDED_TEXT,
+)
+@separator_option
+@exclude_option
 @click.option(
     "--prefix",
     default="",
@@ -184,13 +218,26 @@ def import_maildir(
     from sora.admin.migration.bulk_command import run_bulk_command
     from sora.migration.maildir.import_account import import_maildir as import_account
     from sora.migration.maildir.import_options import ImportOptions
+    from sora.migration.maildir.script_translation import ForeignNaming
+    from sora.migration.maildir.scripts import check_user_path
 
     accounts = read_users(email, path, users)
     size_max = message_max or invocation.load_configuration().limits.message_max
-    options = ImportOptions(size_max=size_max, **chosen)
+    sieve_paths = find_sieve_paths(chosen.pop("sieve_path"), accounts)
+    if len(sieve_paths) > 1 and not any(map(os.path.lexists, sieve_paths.values())):
+        raise click.UsageError(
+            f"no account has filters of its own, as in {min(sieve_paths.values())}. {_SIEVE_FIELDS_TEXT}"
+        )
+    options = ImportOptions(size_max=size_max, naming=ForeignNaming(chosen.pop("sieve_separator")), **chosen)
+
+    def import_with_scripts(run: "BulkRun", report: "AccountReport") -> Awaitable[None]:
+        own_path = sieve_paths.get(report.account)
+        if own_path is not None and len(accounts) > 1 and (listing := check_user_path(Path(own_path))):
+            return import_account(run, attrs.evolve(options, scripts=listing), report)
+        return import_account(run, attrs.evolve(options, sieve_path=own_path), report)
 
     def work(run: "BulkRun") -> Awaitable[bool]:
-        return run.run_for_all(accounts, partial(import_account, run, options))
+        return run.run_for_all(accounts, partial(import_with_scripts, run))
 
     run_bulk_command(invocation, work, as_json=as_json, jobs=jobs, progress=progress)
 
@@ -205,7 +252,8 @@ def import_maildir(
     show_default=True,
     help="Mailboxes side by side (Maildir++), or within each other (LAYOUT=fs).",
 )
-@click.option("--sieve-path", "--sieve", "sieve_path", help="The folder for filter scripts.")
+@click.option("--sieve-path", "--sieve", "sieve_path", help=f"The folder for filter scripts. {_SIEVE_FIELDS_TEXT}")
+@separator_option
 @click.option("--delete", is_flag=True, help="Remove copied files whose messages no longer exist.")
 @json_option
 @pass_invocation
@@ -236,6 +284,7 @@ def export_maildir(
     from sora.migration.maildir.export_mailbox import ExportOptions
 
     accounts = read_users(email, path, users)
+    sieve_paths = find_sieve_paths(chosen.pop("sieve_path"), accounts)
     options = ExportOptions(layout=FolderLayout(layout), with_held_mail=True, **chosen)
 
     async def record_and_export(run: "BulkRun", report: "AccountReport") -> None:
@@ -245,7 +294,7 @@ def export_maildir(
             except SoraError as error:
                 # An export must still rescue the mail of a database that takes no changes.
                 report.add_problem("audit log", f"the export is not recorded: {error}")
-        await export_account(run, options, report)
+        await export_account(run, attrs.evolve(options, sieve_path=sieve_paths.get(report.account)), report)
 
     def work(run: "BulkRun") -> Awaitable[bool]:
         return run.run_for_all(accounts, partial(record_and_export, run))

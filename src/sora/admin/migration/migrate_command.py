@@ -10,12 +10,13 @@ from sora.admin.audit_rules import RECORDED_TEXT
 from sora.admin.invocation import Invocation, exit_refused, pass_invocation
 from sora.admin.migration.maildir_commands import special_use_option, unique_id_option
 from sora.admin.parameters import (
+    exclude_option,
     jobs_option,
     message_max_option,
     parse_listed_address,
     progress_option,
 )
-from sora.admin.terminal import dry_run_option, json_option, print_json, print_text
+from sora.admin.terminal import dry_run_option, json_option, print_json, print_note, print_text
 
 if TYPE_CHECKING:
     from sora.migration.bulk_run import BulkRun
@@ -41,6 +42,7 @@ DEFAULT_STAGING: Final = "/var/lib/sora/dovecot"
     help="The folder for copies of mail in other formats (mdbox, sdbox). Dovecot's mail user must be able to write it.",
     type=RECORDED_TEXT,
 )
+@exclude_option
 @special_use_option
 @unique_id_option
 @jobs_option
@@ -49,7 +51,7 @@ DEFAULT_STAGING: Final = "/var/lib/sora/dovecot"
     "--switch-to",
     "backend",
     metavar="BACKEND",
-    help="Switch the users to this server, by its name in the proxies' configuration, '' if it is the default.",
+    help="Switch the users to this server, by the proxies' name for it; '' if it is the default or there are none.",
     type=RECORDED_TEXT,
 )
 @click.option("--back", is_flag=True, help="Move users back to Dovecot, with its name in --switch-to.")
@@ -83,8 +85,10 @@ def migrate_dovecot(
     can be interrupted and repeated. docs/operate/migrate-from-dovecot.md describes the whole migration.
     """
     from sora.admin.migration.bulk_command import run_bulk_command
+    from sora.mail.account_report import format_places
     from sora.migration.maildir import dovecot, move_directions, moves
     from sora.migration.maildir.import_options import ImportOptions
+    from sora.migration.maildir.move_record import list_omitted_users
     from sora.migration.safe_files import PathUnreadable
 
     if everybody is bool(users):
@@ -109,6 +113,8 @@ def migrate_dovecot(
             options=options,
             report_step=partial(_print_step, as_json=as_json),
         )
+        if everybody and (omitted := await list_omitted_users(run.storage.store.import_progress, user_names)):
+            print_note(f"copied earlier and not switched, but not listed by this Dovecot: {format_places(omitted)}")
         if plan is not None:
             return await moves.move_users(tools, list(map(parse_listed_address, user_names)), plan)
         return await run.run_for_all([(user, "Dovecot") for user in user_names], tools.copy_user)

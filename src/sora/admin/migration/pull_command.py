@@ -8,6 +8,7 @@ import click
 from sora.admin.audit_rules import ACCOUNT_TEXT, PRIVATE_TEXT, RECORDED_TEXT
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import (
+    exclude_option,
     jobs_option,
     make_callback,
     message_max_option,
@@ -79,8 +80,11 @@ def _parse_host(text: str) -> str:
     metavar="THERE=HERE",
     help="Rename a mailbox (repeatable).",
 )
-@click.option("--strip", default="", help="Remove this prefix from names: INBOX/.", type=RECORDED_TEXT)
+@click.option(
+    "--strip", help="Remove this prefix from names: INBOX/. Default: that of the namespace.", type=RECORDED_TEXT
+)
 @patterns_option
+@exclude_option
 @click.option("--shared", is_flag=True, help="Also copy other users' and public mailboxes, as the account's own.")
 @click.option("--force-reimport", "again", is_flag=True, help="Also copy mail again that was moved or deleted here.")
 @click.option(

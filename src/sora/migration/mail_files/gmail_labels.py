@@ -7,6 +7,7 @@ described in public. Slashes separate the variants of different versions and cou
 import csv
 import re
 import unicodedata
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
@@ -78,18 +79,22 @@ def _normalize_label(label: str) -> str:
     return " ".join(text.translate({ord("ş"): "ș", ord("ţ"): "ț", ord("’"): "'"}).split())
 
 
-def _read_table() -> dict[str, str]:
-    meanings = {}
+def _read_table() -> dict[str, dict[str, str]]:
+    """Return the meanings of each label by language."""
+    meanings: dict[str, dict[str, str]] = {}
     for line in _LANGUAGES.strip().splitlines():
-        columns = line.partition(": ")[2].split(" | ")
-        for meaning, names in zip(MEANINGS, columns, strict=True):
-            meanings.update({_normalize_label(name): meaning for name in names.split("/")})
+        language, _, columns = line.partition(": ")
+        for meaning, names in zip(MEANINGS, columns.split(" | "), strict=True):
+            for name in names.split("/"):
+                meanings.setdefault(_normalize_label(name), {})[language] = meaning
     return meanings
 
 
 _MEANINGS_BY_LABEL: Final = _read_table()
+_WEIGHTS: Final = dict.fromkeys(MEANINGS, 2) | {"inbox": 4, "unread": 3, "sent": 3, "trash": 1}
+"""How much a label says about the language. A wrong guess of the trash would do most harm."""
 _CATEGORY_START: Final = re.compile(
-    "|".join(rf"{re.escape(name)}(?!\w)" for name, one in _MEANINGS_BY_LABEL.items() if one == "category")
+    "|".join(rf"{re.escape(name)}(?!\w)" for name, one in _MEANINGS_BY_LABEL.items() if "category" in one.values())
 )
 """Matches the beginning of labels such as `Category Updates`."""
 
@@ -119,6 +124,22 @@ def make_label_meanings(pairs: Iterable[tuple[str, str]]) -> dict[str, str]:
     return {_normalize_label(label): meaning for label, meaning in pairs}
 
 
+def _find_meanings(labels: Sequence[str]) -> list[str | None]:
+    """Return the meanings of a message's labels in the one language that fits them best.
+
+    A user's own label may be Gmail's in another language: the firm KUKA is the trash in Hungarian.
+    """
+    readings, weights = [], Counter({"en": 0})
+    for label in labels:
+        category = _CATEGORY_START.match(plain := _normalize_label(label))
+        readings.append(reading := _MEANINGS_BY_LABEL.get(category[0] if category else plain, {}))
+        # Gmail does not write its own labels in capitals.
+        weights.update({code: _WEIGHTS[meaning] - label.isupper() for code, meaning in reading.items()})
+    language = weights.most_common(1)[0][0]
+    # A label that Google has not translated is English.
+    return [one.get(language) or (None if one.get("en") == "trash" else one.get("en")) for one in readings]
+
+
 def interpret_labels(labels: Sequence[str], own: Mapping[str, str]) -> LabelMeaning:
     """Return the mailboxes and flags for the labels of a message.
 
@@ -127,11 +148,8 @@ def interpret_labels(labels: Sequence[str], own: Mapping[str, str]) -> LabelMean
     bits = SEEN
     mailboxes = []
     has_gmail_label = False
-    for label in labels:
-        plain = _normalize_label(label)
-        meaning = (
-            own.get(plain) or _MEANINGS_BY_LABEL.get(plain) or ("category" if _CATEGORY_START.match(plain) else None)
-        )
+    for label, usual_meaning in zip(labels, _find_meanings(labels), strict=True):
+        meaning = own.get(_normalize_label(label)) or usual_meaning
         has_gmail_label |= meaning is not None
         if meaning is None:
             mailboxes.append(label)

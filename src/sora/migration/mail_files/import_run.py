@@ -11,8 +11,9 @@ import attrs
 
 from sora.core.errors import OverQuota, SoraError
 from sora.core.ids import MailboxId
-from sora.mail.account_report import AccountReport
+from sora.mail.account_report import AccountReport, format_path
 from sora.mail.address_directory import provide_account
+from sora.mail.import_balance import OmissionReason
 from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name
 from sora.mail.storing.batches import is_fatal, raise_over_quota
 from sora.mail.storing.importing import (
@@ -26,6 +27,7 @@ from sora.migration.bulk_run import BulkRun
 from sora.migration.import_root import open_root
 from sora.migration.mail_files.reading import FileMessage, MailFiles, UnreadableFilePart, examine_all
 from sora.migration.mail_files.sources import ImportSources
+from sora.migration.mailbox_patterns import is_excluded
 from sora.storage.disk.file_threads import BlockingRunner
 from sora.storage.interfaces.import_progress import HEAD_PAGE
 from sora.storage.interfaces.model import InsertedMessage, MailboxRow
@@ -50,6 +52,8 @@ class FileImportOptions:
     """The meanings of further Gmail labels, from `gmail_labels.make_label_meanings`."""
     into: str | None = None
     """The mailbox for all messages; None: the files and labels determine it."""
+    excluded: tuple[str, ...] = ()
+    """Patterns for mailboxes, and for paths of unreadable files, that are left out."""
     dry_run: bool = False
 
 
@@ -83,6 +87,7 @@ class _FilesImport:
         self._mailboxes: dict[str, MailboxRow | None] = {}
         """The mailboxes by their names in the files; None for one that a dry run does not create."""
         self._rows: dict[MailboxId, MailboxRow] = {}
+        self._names_before: set[str] = set()
         self._recorded_ids: dict[str, bytes] = {}
         """The ids of the mailboxes that earlier runs have filled, which may have been renamed since."""
         self._balance = report.open_balance()
@@ -97,6 +102,7 @@ class _FilesImport:
         listing = await self._run.storage.store.mailboxes.read_listing(self._importer.account)
         self._mailbox_by_use = {row.special_use: row.name for row in listing.mailboxes if row.special_use is not None}
         self._rows = {row.id: row for row in listing.mailboxes}
+        self._names_before = {row.name for row in listing.mailboxes}
         self._recorded_ids = await self._run.storage.store.import_progress.read_heads(self._importer.account)
         thread = self._run.threads.run
         with open_root(self._report.path) as root:
@@ -119,7 +125,7 @@ class _FilesImport:
                 with suppress(ValueError):
                     batches.close()
         report = self._report
-        if not (report.messages or report.known or report.problems or report.remarks):
+        if not (self._balance.messages.source or report.problems):
             report.add_problem(report.path, "there is no mail: no mbox, no .eml and no archive of them")
         if self._foreign_labels and not self._knows_labels and self._options.into is None:
             labels = ", ".join(sorted(self._foreign_labels)[:_LABELS_SHOWN])
@@ -131,19 +137,28 @@ class _FilesImport:
         new_messages = []
         for message in batch:
             if isinstance(message, UnreadableFilePart):
-                report.add_problem(message.where, message.reason)
-                self._balance.messages.source += message.is_message
-                self._balance.may_hide_mail |= not message.is_message
+                self._report_unread(message)
             elif message.content.is_deleted:
                 report.add_remark(message.where, "it was deleted there, and is skipped")
                 self._balance.messages.source += 1
-                self._balance.leave_out(message.mailbox, "deleted there", messages=1)
+                self._balance.leave_out(message.mailbox, OmissionReason.DELETED_THERE, messages=1)
             else:
                 new_messages.append(message)
                 self._foreign_labels.update(message.content.foreign_labels)
                 self._knows_labels |= message.content.knows_labels
         if new_messages:
             await self._store_messages(await self._find_missing(new_messages))
+
+    def _report_unread(self, part: UnreadableFilePart) -> None:
+        path = format_path(part.where.removeprefix(self._report.path.rstrip("/")).lstrip("/") or part.where)
+        if not part.may_have_mail:
+            self._balance.leave_out(path, OmissionReason.NO_MAIL, files=1)
+        elif is_excluded(path, self._options.excluded):
+            self._balance.leave_out(path, OmissionReason.EXCLUDED, files=1)
+        else:
+            self._report.add_problem(part.where, part.reason)
+            self._balance.messages.source += part.is_message
+            self._balance.may_hide_mail |= not part.is_message
 
     async def _find_missing(self, file_messages: "list[FileMessage]") -> "list[_MessageToImport]":
         """Return each message with every one of its mailboxes that does not have it yet. A dry run only counts."""
@@ -189,13 +204,18 @@ class _FilesImport:
 
     async def _find_mailboxes(self, message: FileMessage) -> list[str]:
         """Return the names of a message's mailboxes. Missing mailboxes are created."""
-        names = (
-            [self._options.into]
-            if self._options.into is not None
-            else list(message.content.mailboxes) or [message.mailbox]
-        )
+        names = []
+        for label in message.content.mailboxes or [message.mailbox]:
+            name = self._mailbox_by_use.get(label) or label.removeprefix("\\")
+            if is_excluded(name, self._options.excluded):
+                self._balance.messages.source += 1
+                self._balance.leave_out(name, OmissionReason.EXCLUDED, messages=1)
+            elif message.is_named_by_folder and normalize_mailbox_name(f"{name}/mbox") in self._names_before:
+                names.append(f"{name}/mbox")
+            else:
+                names.append(name)
         local_names = []
-        for name in names:
+        for name in [self._options.into] if self._options.into is not None and names else names:
             local_name = self._mailbox_by_use.get(name) or name.removeprefix("\\")
             if local_name not in self._mailboxes:
                 try:

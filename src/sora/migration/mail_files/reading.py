@@ -30,6 +30,8 @@ class FileMessage:
     """The mailbox that the file stands for."""
     content: MessageWithNotes
     internal_date: datetime
+    is_named_by_folder: bool = False
+    """As in `MailFile`."""
 
 
 @attrs.frozen
@@ -40,6 +42,7 @@ class UnreadableFilePart:
     reason: str
     is_message: bool = False
     """Whether the part is exactly one message. Others may have any number."""
+    may_have_mail: bool = True
 
 
 class MailFiles:
@@ -59,7 +62,7 @@ class MailFiles:
     def _iterate_messages(self) -> Iterator[FileMessage | UnreadableFilePart]:
         for source in self._sources.iterate_files():
             if isinstance(source, SkippedFile):
-                yield UnreadableFilePart(source.where, source.reason)
+                yield UnreadableFilePart(source.where, source.reason, may_have_mail=source.may_have_mail)
                 continue
             read = {
                 MailFileKind.MBOX: self._read_mbox,
@@ -117,6 +120,7 @@ class MailFiles:
                 source.mailbox,
                 attrs.evolve(annotated_message, raw=convert_to_crlf(annotated_message.raw)),
                 arrived,
+                source.is_named_by_folder,
             )
 
     def _make_too_large(self, where: str) -> UnreadableFilePart:

@@ -1,7 +1,8 @@
 """Finds mail in files, folders and archives, and determines the mailbox for each file.
 
 The mailboxes get the names that they have in the mail program. Thunderbird keeps the mailboxes below `NAME` in a folder
-`NAME.sbd`. Apple Mail exports a mailbox as a folder `NAME.mbox` with a file `mbox`.
+`NAME.sbd`. Apple Mail exports a mailbox as a folder `NAME.mbox` with a file `mbox`, and `readpst -r` as a folder
+`NAME` with such a file. The content of a file decides whether it is mail, because users choose the names.
 """
 
 import io
@@ -23,13 +24,23 @@ from sora.migration.safe_files import PathUnreadable
 
 NESTED_MAX: Final = 4
 """The greatest depth of nested archives and compressed files. `mail.tar.gz` in a ZIP has a depth of three."""
-_IGNORED_NAMES: Final = re.compile(
+_SIDE_FILE_NAMES: Final = re.compile(
     r"(?:\.(?:msf|json|html?|txt|ini|dat|sqlite(?:-wal|-shm)?|pdf|log|db|plist|js|mab|rdf|mozlz4|jsonlz4|lock"
     r"|cmeta|ev-summary(?:-meta)?|ibex\.index(?:\.data)?)"
-    r"|\A(?:table_of_contents|\.DS_Store|\._.*))\Z",
+    r"|-wal|-shm|\A(?:table_of_contents|\.DS_Store|\._.*))\Z",
     re.IGNORECASE | re.DOTALL,
 )
 """Names of files without mail that mail programs and operating systems write beside mail."""
+_MAIL_STORE_NAME: Final = re.compile(
+    r"\A[^.]*\Z|\.(?:mbox|mbx|mbs|msg|dbx|nsf|edb|tbb|pmm|olk\w+|gpg|pgp|age|enc|zip|tar|t?gz|bz2|xz|zst|z?\d+)\Z",
+    re.IGNORECASE,
+)
+"""Names under which binary data may be damaged or encrypted mail, or mail in an unknown format."""
+_OTHER_FORMATS: Final = (b"SQLite format 3", b"bplist", b"%PDF", b"\x89PNG", b"\xff\xd8", b"GIF8")
+_BINARY_DATA: Final = re.compile(rb"[\0-\x08\x0e-\x1a]")
+_MAIL_LINE: Final = re.compile(rb"(?im)^(?:received|message-id|return-path|from|subject): |^-----BEGIN PGP MESSAGE")
+_MESSAGE_FIELDS: Final = (rb"(?im)^from:", rb"(?im)^(?:date|received|message-id):")
+_OFFICE_START: Final = b"\xd0\xcf\x11\xe0"
 _MESSAGE_ENDINGS: Final = (".eml", ".mht", ".nws")
 _COMPRESSED_ENDING: Final = re.compile(r"\.(?:gz|bz2|xz|zst|lz4|(t)(?:gz|bz2?|xz|zst))\Z", re.IGNORECASE)
 _MBOX_ENDING: Final = re.compile(r"\.(?:imap)?mbox\Z", re.IGNORECASE)
@@ -38,8 +49,8 @@ _APPLE_FOLDER: Final = re.compile(r"(?:V\d+|[0-9A-F]{8}(?:-[0-9A-F]{4}){3}-[0-9A
 _GOOGLE_FOLDERS: Final = ("takeout", "mail")
 """Folders that Google Takeout puts around all mailboxes."""
 _FOREIGN_FORMATS: Final = {
-    b"!BDN": "it is a file of Outlook for Windows (.pst, .ost): open it there, and copy the mail by IMAP",
-    b"\xd0\xcf\x11\xe0": "it is a message of Outlook for Windows (.msg): save it as .eml",
+    b"!BDN": "it is a file of Outlook for Windows (.pst, .ost): convert it with `readpst -r`",
+    _OFFICE_START: "it is a message of Outlook for Windows (.msg): save it as .eml",
     b"*mbx*": "it is a mailbox in the format mbx: convert it by the program mailutil",
     b"7z\xbc\xaf": "it is an archive of 7-Zip: unpack it first",
     b"Rar!": "it is an archive of RAR: unpack it first",
@@ -67,6 +78,8 @@ class MailFile:
     kind: str
     changed: datetime
     file: io.BufferedReader
+    is_named_by_folder: bool = False
+    """Whether the file is called `mbox`. Versions up to 1.2 took that for the last level of the mailbox's name."""
 
 
 @attrs.frozen
@@ -75,6 +88,7 @@ class SkippedFile:
 
     where: str
     reason: str
+    may_have_mail: bool = True
 
 
 class ImportSources:
@@ -98,13 +112,15 @@ class ImportSources:
         return self._done_octets + min(os.lseek(descriptor, 0, os.SEEK_CUR), size)
 
     def iterate_files(self) -> Iterator[MailFile | SkippedFile]:
-        """Yield the files with mail, and those that might have mail but cannot be imported."""
+        """Yield the files with mail, and all others that are not empty."""
         for listed in self._files:
             if not isinstance(listed, ListedFile):
                 yield SkippedFile(*listed)
                 continue
             if self._root.file is not None or not _is_beside_mail(listed.parts):
                 yield from self._examine_disk_file(listed)
+            else:
+                yield _skip_other_file(self._root.format_path(listed.parts))
             self._done_octets += listed.size
 
     def _examine_disk_file(self, listed: ListedFile) -> Iterator[MailFile | SkippedFile]:
@@ -178,6 +194,7 @@ def _examine_archive(found: _OpenFile) -> Iterator[MailFile | SkippedFile]:
     for member in (archives.iterate_zip if is_zip else archives.iterate_tar)(found.file):
         location = "/".join((found.where, *member.parts))
         if not member.parts or _is_beside_mail(member.parts):
+            yield _skip_other_file(location)
             continue
         if isinstance(member.content, str):
             yield SkippedFile(location, member.content)
@@ -194,24 +211,55 @@ def _examine_archive(found: _OpenFile) -> Iterator[MailFile | SkippedFile]:
 def _find_mail(found: _OpenFile, *, named: bool) -> Iterator[MailFile | SkippedFile]:
     file = streams.convert_line_ends(found.file)
     start = file.peek(1)
-    kind = _find_kind(found.parts[-1], start, named=named)
+    kind = _find_kind(found.parts, start, named=named)
     if kind is not None:
         # The name of a single file is often not the name of a mailbox.
         mailbox = INBOX if named else _find_mailbox(found.parts, kind)
-        yield MailFile(found.where, mailbox, kind, found.changed, file)
-    elif start:
+        yield MailFile(found.where, mailbox, kind, found.changed, file, not named and found.parts[-1] == "mbox")
+    elif start and (named or _may_have_mail(found.parts[-1], start)):
         reason = next((reason for magic, reason in _FOREIGN_FORMATS.items() if start.startswith(magic)), None)
+        if _is_in_maildir(found.parts):
+            reason = "it is in a Maildir: use `sora-admin import-maildir`"
         yield SkippedFile(found.where, reason or "it is neither an mbox nor a message")
+    elif start:
+        yield _skip_other_file(found.where)
 
 
-def _find_kind(name: str, start: bytes, *, named: bool) -> str | None:
-    name = name.lower()
+def _skip_other_file(where: str) -> SkippedFile:
+    return SkippedFile(where, "it is no mail", may_have_mail=False)
+
+
+def _is_in_maildir(parts: Sequence[str]) -> bool:
+    return len(parts) > 1 and parts[-2] in ("cur", "new", "tmp") and parts[-1][:1].isdecimal()
+
+
+def _may_have_mail(name: str, start: bytes) -> bool:
+    """Tell whether a file that is neither an mbox nor a message may still have mail, which would be lost."""
+    if start.startswith(tuple(_FOREIGN_FORMATS.keys() - {_OFFICE_START})):
+        return True
+    if start.startswith(_OTHER_FORMATS) or _SIDE_FILE_NAMES.search(name):
+        return False
+    is_binary = start.startswith(_OFFICE_START) or _BINARY_DATA.search(start)
+    return bool(_MBOX_ENDING.search(name) or _MAIL_LINE.search(start) or (is_binary and _MAIL_STORE_NAME.search(name)))
+
+
+def _has_message_fields(start: bytes) -> bool:
+    header = re.split(rb"\n\r?\n", start.lstrip(), maxsplit=1)[0]
+    return all(re.search(field, header) for field in _MESSAGE_FIELDS)
+
+
+def _find_kind(parts: Sequence[str], start: bytes, *, named: bool) -> str | None:
+    name = parts[-1].lower()
+    if name.startswith("._") and not mbox.is_mbox(start):
+        # macOS keeps the attributes of `NAME.eml` in `._NAME.eml`.
+        return None
     if name.endswith(".emlx"):
         return MailFileKind.EMLX
     if mbox.is_mbox(start):
         return MailFileKind.MBOX
     # MH stores each message in a file with a number as its name.
-    is_message = name.endswith(_MESSAGE_ENDINGS) or ((named or name.isdecimal()) and mbox.is_header(start))
+    is_expected = named or name.isdecimal() or (_has_message_fields(start) and not _is_in_maildir(parts))
+    is_message = name.endswith(_MESSAGE_ENDINGS) or (is_expected and mbox.is_header(start))
     return MailFileKind.MESSAGE if is_message else None
 
 
@@ -230,7 +278,11 @@ def _find_mailbox(parts: Sequence[str], kind: str) -> str:
     levels = [_MBOX_ENDING.sub("", folder.removesuffix(".sbd")) for folder in folders]
     while levels and levels[0].lower() in _GOOGLE_FOLDERS:
         del levels[0]
-    is_export = name == "mbox" and bool(folders) and _MBOX_ENDING.search(folders[-1])
+    is_export = (
+        name == "mbox"
+        and bool(folders)
+        and (_MBOX_ENDING.search(folders[-1]) or (levels and not folders[-1].endswith(".sbd")))
+    )
     if kind == MailFileKind.MBOX and not is_export and not name.lower().endswith(_MESSAGE_ENDINGS):
         levels.append(_MBOX_ENDING.sub("", name))
     text = "/".join(level for level in levels if level)
@@ -249,10 +301,9 @@ def _decode_name(name: str) -> str:
 
 
 def _is_beside_mail(parts: Sequence[str]) -> bool:
-    """Tell whether a file belongs to a mail program or operating system and has no mail."""
-    if not parts:
-        return False
-    *folders, name = parts
-    folders = [folder.lower() for folder in folders]
+    """Tell whether a file is in a folder for attachments or search indexes, whose files may look like messages."""
+    folders = [folder.lower() for folder in parts[:-1]]
     mailbox = next((n for n, folder in enumerate(folders) if folder[1:].endswith(".mbox")), len(folders))
-    return _IGNORED_NAMES.search(name) is not None or "__macosx" in folders or "attachments" in folders[mailbox + 1 :]
+    return (
+        any(one == "__macosx" or one.endswith(".mozmsgs") for one in folders) or "attachments" in folders[mailbox + 1 :]
+    )

@@ -35,12 +35,19 @@ A hard link would keep it encrypted, or unencrypted, as the source is.
 """
 _PROBE_NAMES: Final = ("x", "INBOX.x", "INBOX/x")
 """Mailbox names to try: at least one belongs to a namespace, whatever the prefix of the namespace is."""
+_DSYNC_UNFINISHED: Final = 2
+"""The exit code with which `doveadm backup` asks to be run again."""
+_DSYNC_RUNS_MAX: Final = 3
 _ANSWER_MAX: Final = 60.0
 """Seconds to wait for an answer of `doveadm`. Commands that process all mail of a user have no limit."""
 
 
 class DoveadmLacksCommand(PathUnreadable):
     """`doveadm` does not know a command, because its plugin is not installed."""
+
+
+class DsyncUnfinished(PathUnreadable):
+    """`doveadm backup` could not apply all changes in one run."""
 
 
 @attrs.frozen
@@ -50,11 +57,20 @@ class DovecotSection:
     kind: str
     name: str
     settings: dict[str, str] = attrs.Factory(dict)
+    parent: str = ""
+    """The name of the section around it."""
 
     @property
     def is_shared(self) -> bool:
         """Whether a namespace has other users' or public mailboxes."""
         return self.settings.get("type", "private") != "private"
+
+    @property
+    def location(self) -> str:
+        """Where a namespace has its mail; empty for the user's usual place."""
+        return self.settings.get("location") or self.settings.get("mail_driver", "") + self.settings.get(
+            "mail_path", ""
+        )
 
     @property
     def fixed_prefix(self) -> str:
@@ -97,9 +113,21 @@ class Dovecot:
             raise PathUnreadable("doveadm does not answer") from None
         if answer.returncode:
             output = (answer.stderr.strip() or answer.stdout.strip()).decode("utf-8", "replace").splitlines()
-            error = DoveadmLacksCommand if answer.returncode == os.EX_USAGE else PathUnreadable
+            errors = {os.EX_USAGE: DoveadmLacksCommand, _DSYNC_UNFINISHED: DsyncUnfinished}
+            error = errors.get(answer.returncode, PathUnreadable)
             raise error(f"doveadm says: {format_path(output[-1][-300:]) if output else answer.returncode}")
         return answer.stdout.decode("utf-8", "surrogateescape")
+
+    def _run_dsync(self, arguments: Sequence[str]) -> None:
+        prefixes = {namespace.fixed_prefix: namespace.name for namespace in self.list_sections("namespace")}
+        if "" not in prefixes and (name := prefixes.get("INBOX.") or prefixes.get("INBOX/")):
+            # With this prefix, dsync fails with "INBOX can't be deleted". The folders have the same names without it.
+            arguments = ["-o", f"namespace/{name}/prefix=", *arguments]
+        for _ in range(_DSYNC_RUNS_MAX - 1):
+            with suppress(DsyncUnfinished):
+                self._run_doveadm(arguments, limit=None)
+                return
+        self._run_doveadm(arguments, limit=None)
 
     def list_users(self) -> list[str]:
         """Return all users that Dovecot's user database can list. Raises `PathUnreadable`."""
@@ -176,7 +204,7 @@ class Dovecot:
             {settings[newer] for plugin, settings in _PLAIN_COPIES.items() if plugin in self._ask_plugins()}
         )
         options = [word for setting in loaded for word in ("-o", setting)]
-        self._run_doveadm([*self._link_options(), *options, "backup", "-u", user, f"maildir:{path}"], limit=None)
+        self._run_dsync([*self._link_options(), *options, "backup", "-u", user, f"maildir:{path}"])
 
     def count_mail(self, user: str) -> tuple[int, int, int]:
         """Return the numbers of mailboxes, messages and octets of a user. Raises `PathUnreadable`."""
@@ -227,6 +255,10 @@ class Dovecot:
             path = self._run_doveadm(["user", "-e", path, user]).strip("\n")
         return os.path.join(fields.get("home") or "/", path.removeprefix("~/"))
 
+    def create_inbox(self, user: str) -> None:
+        """Make Dovecot create the Maildir of a user who has never had mail. Raises `PathUnreadable`."""
+        self._run_doveadm(["mailbox", "status", "-u", user, "guid", INBOX])
+
     def assign_uids(self, user: str) -> None:
         """Make Dovecot assign UIDs to all new messages of a user. Raises `PathUnreadable`."""
         self._run_doveadm(["search", "-u", user, "mailbox", "*", "uid", "1"], limit=None)
@@ -267,7 +299,7 @@ class Dovecot:
             self._run_doveadm(["sieve", "put", "-u", user, name], input_data=text)
         if active is not None:
             self._run_doveadm(["sieve", "activate", "-u", user, active])
-        elif any(before.values()):
+        elif any(before.values()) or os.path.isfile(self.find_active_path(user)):
             self._run_doveadm(["sieve", "deactivate", "-u", user])
         for name in before.keys() - scripts.keys():
             self._run_doveadm(["sieve", "delete", "-u", user, name])
@@ -285,7 +317,7 @@ class Dovecot:
 
     def restore_copy(self, user: str, path: str) -> None:
         """Replace a user's mail in Dovecot by the copy in `path`. Raises `PathUnreadable`."""
-        self._run_doveadm([*self._link_options(), "backup", "-R", "-u", user, f"maildir:{path}"], limit=None)
+        self._run_dsync([*self._link_options(), "backup", "-R", "-u", user, f"maildir:{path}"])
 
     def _link_options(self) -> tuple[str, ...]:
         return _NO_LINK_OPTIONS if _ENCRYPTION in self._ask_plugins() else ()
@@ -301,7 +333,7 @@ def _parse_sections(text: str) -> list[DovecotSection]:
             opened[-1].settings[key.removeprefix(f"{opened[-1].kind}_")] = value.strip().strip('"')
         elif line.endswith("{") and not sign:
             kind, _, name = line[:-1].partition(" ")
-            opened.append(DovecotSection(kind, name.strip().strip('"')))
+            opened.append(DovecotSection(kind, name.strip().strip('"'), parent=opened[-1].name if opened else ""))
             sections.append(opened[-1])
         elif line == "}":
             del opened[-1:]

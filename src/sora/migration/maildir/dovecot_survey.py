@@ -12,15 +12,16 @@ from typing import Final
 import attrs
 
 from sora.mail.account_report import AccountReport
-from sora.mail.import_balance import VIEW_TEXT
+from sora.mail.import_balance import OmissionReason
 from sora.migration.import_root import open_root
+from sora.migration.mailbox_patterns import is_excluded
 from sora.migration.maildir.dovecot import DoveadmLacksCommand, Dovecot, DovecotMailLocation, DovecotSection
+from sora.migration.maildir.folder_names import FolderLayout
 from sora.migration.maildir.folders import MaildirFolder, find_mailboxes
-from sora.migration.maildir.scripts import FoundScript, MaildirScript, find_scripts, read_active_script
+from sora.migration.maildir.script_translation import ForeignNaming
+from sora.migration.maildir.scripts import MaildirScript, ScriptListing, find_scripts, read_active_script
 from sora.migration.safe_files import PathUnreadable, open_folder
 
-_SHARED_TEXT: Final = "mail of other users, which moves with them, or public, for `import-maildir --public`"
-_SERVER_SCRIPTS_TEXT: Final = "part of Dovecot's configuration"
 _ELSEWHERE_TEXT: Final = "it is in a namespace with another location: copy it with `pull --mailbox-filter`"
 _SERVER_SCRIPT_KEY: Final = re.compile(r"sieve_(?:before\d*|after\d*|default|global_path)")
 
@@ -33,40 +34,63 @@ class DovecotSurvey:
     user: str
     location: DovecotMailLocation
 
-    def read_scripts(self) -> list[FoundScript] | None:
-        """Return the user's filter scripts; None if neither Dovecot nor the home folder shows any."""
+    def read_scripts(self) -> ScriptListing:
+        """Return the user's filter scripts, as Dovecot or else the home folder shows them."""
         try:
             names = self.dovecot.list_scripts(self.user)
         except PathUnreadable as error:
+            lacks_command, path = isinstance(error, DoveadmLacksCommand), self.location.scripts_path
             # The command also fails for users who cannot have scripts, such as those without a home.
-            if not isinstance(error, DoveadmLacksCommand) and os.path.lexists(self.dovecot.find_active_path(self.user)):
-                return [("filter scripts", str(error))]
-            path = self.location.scripts_path
-            return None if path is None else list(find_scripts(Path(path)))
-        scripts: list[FoundScript] = []
+            if not lacks_command and os.path.lexists(self.dovecot.find_active_path(self.user)):
+                return ScriptListing(unreadable={"filter scripts": str(error)})
+            listing = ScriptListing(has_answered=False) if path is None else find_scripts(Path(path))
+            listing.has_answered &= lacks_command
+            return listing
+        listing = ScriptListing()
         for name, is_active in names.items():
             try:
-                scripts.append(
-                    MaildirScript(name, self.dovecot.read_script(self.user, name), is_active, f"filter {name}")
-                )
+                text = self.dovecot.read_script(self.user, name)
+                listing.scripts.append(MaildirScript(name, text, is_active, f"filter {name}"))
             except PathUnreadable as error:
-                scripts.append((f"filter {name}", str(error)))
-        return scripts if any(names.values()) else scripts + self._read_unlisted_script(list(names))
-
-    def _read_unlisted_script(self, taken_names: Sequence[str]) -> list[FoundScript]:
-        """Return a script in place of the link to the active one. Dovecot runs it, and does not list it."""
+                listing.unreadable[f"filter {name}"] = str(error)
         try:
-            path = self.dovecot.find_active_path(self.user)
-            if not os.path.isfile(path):
-                return []
-            # This opens the path without following links that the user can change.
-            with open_root(path) as root:
-                script = read_active_script(Path(path), root.descriptor)
+            listing.scripts += [] if any(names.values()) else self._read_unlisted_script(list(names))
         except PathUnreadable as error:
-            return [("the active filter", str(error))]
+            listing.unreadable["the active filter"] = str(error)
+        return listing
+
+    def _read_unlisted_script(self, taken_names: Sequence[str]) -> list[MaildirScript]:
+        """Return a script in place of the link to the active one. Dovecot runs it, and does not list it."""
+        path = self.dovecot.find_active_path(self.user)
+        if not os.path.isfile(path):
+            return []
+        # This opens the path without following links that the user can change.
+        with open_root(path) as root:
+            script = read_active_script(Path(path), root.descriptor)
         while script.name in taken_names:
             script = attrs.evolve(script, name=f"{script.name}_")
         return [script]
+
+    def _find_inbox_namespace(self) -> DovecotSection:
+        namespaces = (one for one in self.dovecot.list_sections("namespace") if one.settings.get("inbox") == "yes")
+        return next(namespaces, DovecotSection("namespace", "inbox"))
+
+    def find_naming(self) -> ForeignNaming:
+        """Return how Dovecot writes the names of the user's mailboxes."""
+        main = self._find_inbox_namespace()
+        aliases = [one for one in self.dovecot.list_sections("namespace") if not (one.is_shared or one.location)]
+        default = "." if self.location.layout is FolderLayout.DOTS else "/"
+        prefixes = dict.fromkeys(namespace.fixed_prefix for namespace in (main, *aliases))
+        return ForeignNaming(main.settings.get("separator") or default, tuple(prefixes))
+
+    def list_automatic_mailboxes(self) -> dict[str, bool]:
+        """Return the names here of the mailboxes with the setting `auto`, and whether that subscribes to them."""
+        namespace, separator = self._find_inbox_namespace().name, self.find_naming().separator or "/"
+        return {
+            mailbox.name.replace(separator, "/"): mailbox.settings["auto"] == "subscribe"
+            for mailbox in self.dovecot.list_sections("mailbox")
+            if mailbox.settings.get("auto") in ("create", "subscribe") and mailbox.parent in ("", namespace)
+        }
 
     def list_special_names(self) -> dict[str, list[str]]:
         """Return the names, in lower case, to which Dovecot's configuration gives each special use."""
@@ -77,7 +101,7 @@ class DovecotSurvey:
                 names.setdefault(f"\\{use.capitalize()}", []).extend(spellings)
         return names
 
-    def add_to_balance(self, report: AccountReport) -> None:
+    def add_to_balance(self, report: AccountReport, excluded: Sequence[str]) -> None:
         """Account for what the Maildir lacks, and name the mailboxes that Dovecot has renamed in its copy."""
         self._add_server_scripts(report)
         if not self.location.is_copy and len(self.dovecot.list_sections("namespace")) < 2:
@@ -93,20 +117,15 @@ class DovecotSurvey:
         balance, own_counts = report.open_balance(), {}
         copied_messages, copied_mailboxes = balance.messages.source, balance.mailboxes.source
         for name, count in counts.items():
-            settings = (namespace := self._find_namespace(name)).settings
-            place = settings.get("location") or settings.get("mail_driver", "") + settings.get("mail_path", "")
+            settings = self._find_namespace(name).settings
             if name == "INBOX" or not settings or settings.get("inbox") == "yes":
                 own_counts[name.removeprefix(settings.get("prefix", ""))] = count
                 continue
             balance.count_mailbox(count)
-            if namespace.is_shared:
-                balance.leave_out(name, _SHARED_TEXT, messages=count, mailboxes=1)
-            elif not place or place.startswith("virtual") or settings.get("alias_for"):
-                balance.leave_out(name, VIEW_TEXT, messages=count, mailboxes=1, has_other_copy=True)
-            elif count:
-                report.add_problem(name, _ELSEWHERE_TEXT)
+            if reason := self._find_omission(name, count, excluded):
+                balance.leave_out(name, reason, messages=count, mailboxes=1)
             else:
-                balance.leave_out(name, "empty, and in a namespace with another location", mailboxes=1)
+                report.add_problem(name, _ELSEWHERE_TEXT)
         if self.location.is_copy and balance.is_dry_run:
             balance.messages.source += max(sum(own_counts.values()) - copied_messages, 0)
             balance.mailboxes.source += max(len(own_counts) - copied_mailboxes, 0)
@@ -114,6 +133,17 @@ class DovecotSurvey:
                 report.add_doubt(self.location.maildir, "a dry run does not renew this copy, and compares only numbers")
         elif self.location.is_copy:
             self._report_changed_names(report, list(own_counts))
+
+    def _find_omission(self, name: str, count: int, excluded: Sequence[str]) -> OmissionReason | None:
+        """Return why a mailbox of another namespace is left out; None if its `count` messages are missing."""
+        namespace = self._find_namespace(name)
+        if namespace.is_shared:
+            return OmissionReason.SHARED_IN_DOVECOT
+        if not namespace.location or namespace.location.startswith("virtual") or namespace.settings.get("alias_for"):
+            return OmissionReason.SECOND_VIEW
+        if is_excluded(name.replace(self.find_naming().separator or "/", "/"), excluded):
+            return OmissionReason.EXCLUDED
+        return None if count else OmissionReason.EMPTY_ELSEWHERE
 
     def _add_server_scripts(self, report: AccountReport) -> None:
         balance = report.open_balance()
@@ -128,7 +158,7 @@ class DovecotSurvey:
         if balance.scripts is not None:
             balance.scripts.source += len(names)
         for name in names:
-            balance.leave_out(name, _SERVER_SCRIPTS_TEXT, scripts=1)
+            balance.leave_out(name, OmissionReason.SERVER_FILTER, scripts=1)
 
     def _find_namespace(self, mailbox: str) -> DovecotSection:
         found, length = DovecotSection("namespace", ""), -1

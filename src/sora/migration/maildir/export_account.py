@@ -3,8 +3,9 @@
 import fnmatch
 import json
 import os
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import closing, suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -16,10 +17,12 @@ from sora.mail.storing.importing import MailboxExporter
 from sora.migration.bulk_run import BulkRun
 from sora.migration.maildir import scripts, subscriptions_file, writing
 from sora.migration.maildir.export_mailbox import DISK_FULL_ERRORS, ExportOptions, MailboxExport
-from sora.migration.maildir.folder_names import encode_mailbox
+from sora.migration.maildir.folder_names import FolderLayout, encode_mailbox
 from sora.migration.maildir.held_mail import HeldMailExporter, list_held_mailboxes, open_held_mailbox
-from sora.migration.maildir.import_account import QUOTA_FILE, SPECIAL_USES_FILE
+from sora.migration.maildir.import_scripts import read_account_scripts
+from sora.migration.maildir.import_settings import QUOTA_FILE, SPECIAL_USES_FILE
 from sora.migration.maildir.recorded_messages import use_state
+from sora.migration.maildir.script_translation import ForeignNaming
 from sora.migration.maildir.state_database import MaildirStateDatabase
 from sora.migration.safe_files import PathMissing, PathUnreadable, open_folder
 from sora.storage.interfaces.accounts import AccountRow
@@ -187,13 +190,32 @@ def _write_contacts(root: int, cards: Sequence[CardContent]) -> None:
     writing.replace_file(CONTACTS_FILE, json.dumps(objects).encode(), within=root)
 
 
-async def export_scripts(store: MailStore, account: AccountRow, path: Path) -> int:
-    """Write an account's filter scripts to a folder, and return their number. Raises `OSError`."""
-    rows = await store.scripts.list_script_rows(account.id)
-    texts = await store.scripts.read_scripts([(account.id, row.name) for row in rows])
-    active = next((row.name for row in rows if row.active), None)
-    scripts.write_scripts(path, {name: text for (_, name), text in texts.items()}, active)
-    return len(texts)
+def translate_scripts(
+    texts: Mapping[str, bytes], naming: ForeignNaming, mailboxes: Collection[str]
+) -> tuple[dict[str, bytes], list[str]]:
+    """Return scripts for a server with these mailboxes, and remarks on the rules that lead nowhere there."""
+    translate, translated, remarks = partial(naming.find_foreign_name, mailboxes=mailboxes), {}, []
+    for name, text in texts.items():
+        translated[name], found = naming.translate_script(text, translate, mailboxes)
+        remarks += [f"filter {name}: {remark}" for remark in found]
+    return translated, remarks
+
+
+async def _export_scripts(store: MailStore, account: AccountRow, options: ExportOptions, report: AccountReport) -> None:
+    """Write an account's filter scripts to `options.sieve_path`. Raises `OSError`."""
+    here = await read_account_scripts(store, account.id)
+    report.scripts, texts = len(here.texts), here.texts
+    if options.sieve_separator == "." or (options.sieve_separator is None and options.layout is FolderLayout.DOTS):
+        rows = (await store.mailboxes.read_listing(account.id)).mailboxes
+        names = {row.name.replace(".", "\\2e").replace("/", ".") for row in rows}
+        dotted, remarks = translate_scripts(texts, ForeignNaming("."), names)
+        if options.sieve_separator is not None:
+            texts = dotted
+            report.remarks += remarks
+        elif dotted != texts:
+            report.add_remark("filter scripts", "Dovecot needs `separator = /` for them; else add --sieve-separator .")
+    if options.sieve_path is not None and not options.dry_run:
+        scripts.write_scripts(Path(options.sieve_path), texts, here.active)
 
 
 def make_maildir(path: Path) -> None:
@@ -216,7 +238,4 @@ async def export_maildir(run: BulkRun, options: ExportOptions, report: AccountRe
         with closing(run.storage.make_bulk_reader()) as bodies:
             await AccountExport(run, bodies, state, options, account=account, report=report).export_account()
     if options.sieve_path is not None:
-        if options.dry_run:
-            report.scripts = len(await store.scripts.list_script_rows(account.id))
-        else:
-            report.scripts = await export_scripts(store, account, Path(options.sieve_path))
+        await _export_scripts(store, account, options, report)

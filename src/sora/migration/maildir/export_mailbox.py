@@ -46,6 +46,8 @@ class ExportOptions:
 
     patterns: tuple[str, ...] = ()
     layout: FolderLayout = FolderLayout.DOTS
+    sieve_separator: str | None = None
+    """The hierarchy separator of the server that will run the filter scripts; None: it is not known."""
     sieve_path: str | None = None
     """The folder for filter scripts; None: these are not exported."""
     dry_run: bool = False
@@ -312,7 +314,7 @@ class MailboxExport:
                 writing.replace_file(
                     keyword_letters.FILE_NAME, keyword_letters.format_keywords(keywords), within=folder
                 )
-            if entries:
+            if entries or (self._options.delete and _grants_rights(folder)):
                 writing.replace_file(acl_file.FILE_NAME, acl_file.format_acl(entries), within=folder)
             with writing.lock_uidlist(folder):
                 data = read_control_file(uidlist.FILE_NAME, within=folder)
@@ -372,3 +374,8 @@ def _find_guid(data: bytes) -> str | None:
 
 def _map_flags(columns: PackedMessages) -> dict[int, int]:
     return dict(zip(columns.uids, columns.flags, strict=True))
+
+
+def _grants_rights(folder: int) -> bool:
+    """Tell whether a folder's access control list has entries for others than its owner."""
+    return bool(acl_file.parse_acl(read_control_file(acl_file.FILE_NAME, within=folder), "domain.invalid")[0])

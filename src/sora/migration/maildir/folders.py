@@ -1,7 +1,8 @@
 """Finds the mailboxes of a Maildir in any layout."""
 
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from typing import Final
 
 import attrs
@@ -43,6 +44,25 @@ class MaildirComplaint:
         return f"{format_path(self.where) or 'the Maildir'}: {self.reason}"
 
 
+@attrs.frozen
+class MaildirLink:
+    """A link that gives a second name to another folder of the same Maildir."""
+
+    name: str
+    target: str
+    """The path of that folder below the Maildir."""
+
+
+@attrs.frozen
+class NestedMaildir:
+    """The Maildir of another user. cPanel keeps these within that of a customer's main account."""
+
+    path: str
+
+
+MaildirEntry = MaildirFolder | MaildirComplaint | MaildirLink | NestedMaildir
+
+
 def _has_messages(descriptor: int) -> bool:
     """Tell whether a folder has `cur` or `new`."""
     try:
@@ -51,7 +71,7 @@ def _has_messages(descriptor: int) -> bool:
         return False
 
 
-def is_mailbox_root(root: int, folders: Iterable[MaildirFolder | MaildirComplaint]) -> bool:
+def is_mailbox_root(root: int, folders: Iterable[MaildirEntry]) -> bool:
     """Tell whether a folder is the root of the mailboxes that `find_mailboxes` has found in it.
 
     The root of a public namespace has no messages of its own. The same is true of a home directory or the directory of
@@ -73,7 +93,8 @@ def is_mailbox_root(root: int, folders: Iterable[MaildirFolder | MaildirComplain
 
 def _has_root_files(descriptor: int) -> bool:
     """Tell whether a folder has files that Dovecot and Courier keep only at the root of a user's mailboxes."""
-    return any(name.startswith(_ROOT_FILES) for name in os.listdir(descriptor))
+    with os.scandir(descriptor) as entries:
+        return any(entry.name.startswith(_ROOT_FILES) and not entry.is_dir() for entry in entries)
 
 
 def is_dbox(root: int) -> bool:
@@ -81,11 +102,64 @@ def is_dbox(root: int) -> bool:
     return "mailboxes" in os.listdir(root)
 
 
-def find_mailboxes(root: int) -> Iterator[MaildirFolder | MaildirComplaint]:
-    """Yield INBOX and all other mailboxes in the order of their paths, and folders that cannot be read."""
-    if _has_messages(root):
-        yield MaildirFolder("", INBOX)
-    yield from _find_below(root, "", 0)
+def find_mailboxes(root: int) -> list[MaildirEntry]:
+    """Return INBOX and all other mailboxes in the order of their paths, and the folders that are not imported."""
+    found = list(_find_below(root, "", 0))
+    entries = [MaildirFolder("", INBOX), *_mark_nested(root, found)] if _has_messages(root) else found
+    if not any(isinstance(entry, MaildirComplaint) for entry in entries):
+        return list(entries)
+    paths = {
+        _identify_folder(root, one.path): one.path for one in entries if isinstance(one, MaildirFolder | NestedMaildir)
+    }
+    paths.pop(None, None)
+    return [
+        MaildirLink(decode_path(entry.where), target)
+        if isinstance(entry, MaildirComplaint)
+        and (target := paths.get(_identify_folder(root, entry.where), entry.where)) != entry.where
+        else entry
+        for entry in entries
+    ]
+
+
+def decode_path(path: str) -> str:
+    """Return the name of the mailbox for a folder of either layout."""
+    return decode_folder(path, FolderLayout.DOTS if path.startswith(".") else FolderLayout.FOLDERS)
+
+
+def _identify_folder(root: int, path: str) -> tuple[int, int] | None:
+    """Return the device and the inode to which a path leads. Nothing is read through a link."""
+    try:
+        status = os.stat(path or ".", dir_fd=root)
+    except OSError:
+        return None
+    return status.st_dev, status.st_ino
+
+
+def _mark_nested(root: int, entries: Sequence[MaildirFolder | MaildirComplaint]) -> Iterator[MaildirEntry]:
+    """Yield the entries, with one `NestedMaildir` in place of all folders of another user."""
+    by_path = {entry.path if isinstance(entry, MaildirFolder) else entry.where: entry for entry in entries}
+    has_dotted_folders = any(path.startswith(".") for path in by_path)
+    nested: tuple[str, ...] = ()
+    for path, entry in by_path.items():
+        if path.startswith(nested):
+            continue
+        parent = path.rpartition("/")[0]
+        is_below_domain = "." in parent and parent not in by_path
+        is_candidate = isinstance(entry, MaildirFolder) and not path.startswith(".")
+        # One sign alone also fits a mailbox of LAYOUT=fs, such as `amazon.de/2026`.
+        if is_candidate and has_dotted_folders + is_below_domain + _count_root_signs(root, path) >= 2:
+            nested = (f"{path}/",)
+            yield NestedMaildir(path)
+        else:
+            yield entry
+
+
+def _count_root_signs(root: int, path: str) -> int:
+    """Count the signs that a folder is the root of a user's mailboxes: such files, and Maildir++ folders."""
+    with suppress(OSError, PathUnreadable), open_folder_at(root, path) as descriptor:
+        dotted = (name for name in os.listdir(descriptor) if name.startswith("."))
+        return _has_root_files(descriptor) + any(_identify_folder(descriptor, f"{name}/cur") for name in dotted)
+    return 0
 
 
 def _find_below(root: int, path: str, depth: int) -> Iterator[MaildirFolder | MaildirComplaint]:
@@ -107,6 +181,6 @@ def _find_below(root: int, path: str, depth: int) -> Iterator[MaildirFolder | Ma
             yield MaildirComplaint(inner, str(error))
             continue
         if holds:
-            yield MaildirFolder(inner, decode_folder(inner, FolderLayout.DOTS if dotted else FolderLayout.FOLDERS))
+            yield MaildirFolder(inner, decode_path(inner))
         if not dotted and depth < MAILBOX_DEPTH_MAX:
             yield from _find_below(root, inner, depth + 1)

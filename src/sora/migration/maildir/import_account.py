@@ -1,8 +1,7 @@
-"""Imports a whole Maildir: its mailboxes, subscriptions, special uses, access control lists and quota."""
+"""Imports a whole Maildir: chooses and copies its mailboxes, deletes vanished ones, and has the settings imported."""
 
-import fnmatch
 import unicodedata
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -11,61 +10,39 @@ import attrs
 
 from sora.core.errors import LimitReached, MailboxNameInvalid, OverQuota, SoraError
 from sora.core.mailbox.names import INBOX
-from sora.core.quota import QuotaLimits
-from sora.core.rights import RightsEdit
 from sora.mail.account_report import AccountReport
 from sora.mail.address_directory import provide_account
-from sora.mail.import_balance import NOT_CHOSEN_TEXT, REMOVED_HERE_TEXT
+from sora.mail.import_balance import OmissionReason
 from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name, validate_mailbox_name
 from sora.mail.storing.importing import IMPORT_ACTOR, is_below_trash
 from sora.migration.bulk_run import BulkRun
-from sora.migration.maildir import acl_file, courier, scripts, subscriptions_file
-from sora.migration.maildir.folder_names import FolderLayout
+from sora.migration.mailbox_patterns import find_omission, is_excluded
+from sora.migration.maildir import scripts
 from sora.migration.maildir.folders import (
     MaildirComplaint,
+    MaildirEntry,
     MaildirFolder,
+    MaildirLink,
+    NestedMaildir,
+    decode_path,
     find_mailboxes,
     is_dbox,
     is_mailbox_root,
 )
-from sora.migration.maildir.import_mailbox import MailboxImport
+from sora.migration.maildir.import_mailbox import MailboxImport, is_same_mailbox
 from sora.migration.maildir.import_options import ImportOptions
-from sora.migration.maildir.import_scripts import import_scripts
+from sora.migration.maildir.import_settings import ImportedNames, SettingsImport, has_subscriptions
+from sora.migration.maildir.move_record import DovecotMoveRecord, find_move_record, write_move_record
 from sora.migration.maildir.reading import list_file_names
 from sora.migration.maildir.recorded_messages import delete_vanished, use_state
 from sora.migration.maildir.state_database import FILE_NAME, MaildirStateDatabase, remove_state
-from sora.migration.safe_files import PathUnreadable, open_folder, open_folder_at, read_control_file
+from sora.migration.safe_files import PathUnreadable, open_folder
+from sora.migration.settings_merge import ImportedSetting, SettingsMerge
 from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.model import MailboxRow
 
-QUOTA_FILE: Final = "maildirsize"
-_BELOW_INBOX: Final = f"{INBOX}/"
-SPECIAL_USES_FILE: Final = "sora-special-use"
-"""The file in which an export lists mailboxes by special use. Dovecot has these in its configuration."""
-_NAMES_BY_USE: Final = {
-    "\\Archive": ("archive", "archives", "archiv"),
-    "\\Drafts": ("drafts", "draft", "entwürfe", "brouillons", "borradores", "bozze"),
-    "\\Junk": ("junk", "spam", "junk e-mail", "junk email", "bulk mail"),
-    "\\Sent": (
-        "sent",
-        "sent items",
-        "sent messages",
-        "sent mail",
-        "gesendet",
-        "gesendete elemente",
-        "gesendete objekte",
-    ),
-    "\\Trash": (
-        "trash",
-        "deleted items",
-        "deleted messages",
-        "papierkorb",
-        "gelöschte elemente",
-        "corbeille",
-        "papelera",
-    ),
-}
-"""Usual names of mailboxes with a special use, in lower case."""
+_RESTORED_UNTIL_SWITCH: Final = (ImportedSetting.SCRIPT, ImportedSetting.ACTIVE_SCRIPT, ImportedSetting.SUBSCRIPTION)
+"""The settings that a move brings back, like mail, if they were removed here. A right that was revoked here is not."""
 
 
 class AccountImport:
@@ -87,55 +64,71 @@ class AccountImport:
         self._account = account
         self._report = report
         self._importer = run.make_importer(account, options.size_max)
-        self._names: dict[str, str] = {}
-        """Names of mailboxes, by folder."""
-        self._local_names: dict[str, str] = {}
-        """The present names of mailboxes that were renamed here, by the names under which they were imported."""
-        self._unchosen: dict[str, str] = {}
-        """The names of mailboxes that the options exclude, by folder."""
+        self._names = ImportedNames()
+        self._omitted: dict[str, tuple[str, OmissionReason]] = {}
+        """The names of the mailboxes that are left out, and the reasons, by folder."""
 
-    async def import_account(self) -> None:
+    async def import_account(self, merge: SettingsMerge) -> None:
         """Import the chosen mailboxes. Raises `PathUnreadable` if the path is no Maildir, and `OverQuota`."""
         with open_folder(self._report.path) as root:
-            folders = await self._run.threads.run(_list_folders, root)
-            if not (self._options.public and folders) and not is_mailbox_root(root, folders):
-                raise PathUnreadable(f"it is no Maildir, which has cur and new{self._make_hint(root, folders)}")
-            file, data = self._read_subscriptions(root)
-            # Most mail programs show only subscribed mailboxes.
-            self._options = attrs.evolve(self._options, subscribed=not data)
-            listing = await self._store.mailboxes.read_listing(self._account.id)
-            rows = {row.name: row for row in listing.mailboxes}
-            first = not self._state.is_complete
-            if first and self._options.is_after_move:
+            entries = await self._run.threads.run(find_mailboxes, root)
+            if not (self._options.public and entries) and not is_mailbox_root(root, entries):
+                raise PathUnreadable(f"it is no Maildir, which has cur and new{self._make_hint(root, entries)}")
+            options = self._options = attrs.evolve(
+                self._options,
+                # Most mail programs show only subscribed mailboxes.
+                subscribed=not has_subscriptions(root),
+                private=self._options.is_part_of_move or bool(merge.get_recorded_keys(ImportedSetting.RIGHT)),
+            )
+            is_first = not self._state.is_complete
+            if is_first and options.is_after_move:
                 raise PathUnreadable("the record of the import is missing, so that late messages cannot be found")
-            await self._import_mailboxes(root, folders, rows)
-            if self._options.dry_run or self._options.is_after_move:
-                return
-            deletes = self._options.delete and not self._options.patterns
-            if deletes and not self._report.problems:
-                await self._delete_gone(rows)
-            elif deletes and self._options.is_part_of_move and all(isinstance(one, MaildirFolder) for one in folders):
-                await self._delete_second_copies(rows)
-            if data:
-                await self._apply_subscriptions(file, data, set(listing.subscriptions), rows, first=first)
-            await self._assign_special_uses(root)
-            if first:
-                await self._apply_quota(root)
-            self._state.record_end()
+            rows = await self._read_rows()
+            settings = SettingsImport(
+                self._run, merge, options, account=self._account, report=self._report, root=root, names=self._names
+            )
+            try:
+                await self._import_mail(root, entries, rows)
+            except OverQuota:
+                # The user may be switched despite this problem, and then a forward must have ended here too.
+                await settings.import_settings(rows, is_first=is_first)
+                raise
+            await settings.import_settings(rows, is_first=is_first)
+            if not (options.dry_run or options.is_after_move):
+                self._state.record_end()
 
-    async def _import_mailboxes(
-        self, root: int, entries: list[MaildirFolder | MaildirComplaint], rows: dict[str, MailboxRow]
-    ) -> None:
+    async def _read_rows(self) -> dict[str, MailboxRow]:
+        return {row.name: row for row in (await self._store.mailboxes.read_listing(self._account.id)).mailboxes}
+
+    async def _import_mail(self, root: int, entries: list[MaildirEntry], rows: dict[str, MailboxRow]) -> None:
+        """Copy, and then delete. Only if the quota has no room for both copies of moved mail, deleting comes first."""
+        options = self._options
+        deletes = options.delete and not (options.dry_run or options.is_after_move)
+        try:
+            await self._import_mailboxes(root, entries, rows)
+        except OverQuota:
+            if not (deletes and await self._make_room(root)):
+                raise
+            self._report.restart_comparison()
+            await self._import_mailboxes(root, entries, await self._read_rows())
+        if deletes and not self._report.problems:
+            await self._delete_gone()
+        elif deletes and options.is_part_of_move and self._names.has_all_folders:
+            await self._delete_second_copies(rows)
+
+    async def _import_mailboxes(self, root: int, entries: list[MaildirEntry], rows: dict[str, MailboxRow]) -> None:
         """Import the chosen mailboxes, and count the messages of the others."""
         balance = self._report.open_balance()
         balance.mailboxes.source += len(entries)
         uncounted = dict.fromkeys(entry.path for entry in entries if isinstance(entry, MaildirFolder))
         if not self._options.is_after_move:
             self._find_renamed(rows)
+        folders = list(self._choose_folders(entries))
+        self._report_other_entries(entries)
         try:
-            for folder in list(self._choose_folders(entries)):
+            for folder in folders:
                 del uncounted[folder.path]
-                await self._import_mailbox(root, folder, rows.get(self._local_names.get(folder.name, folder.name)))
+                await self._import_mailbox(root, folder, rows.get(self._names.find_present_name(folder.name)))
         except OverQuota:
             await self._count_folders(root, list(uncounted))
             raise
@@ -150,8 +143,26 @@ class AccountImport:
                 names = await self._run.threads.run(list_file_names, root, path)
                 count = len(names or ())
             balance.messages.source += count
-            if path in self._unchosen:
-                balance.leave_out(self._unchosen[path], NOT_CHOSEN_TEXT, messages=count, mailboxes=1)
+            if path in self._omitted:
+                balance.leave_out(*self._omitted[path], messages=count, mailboxes=1)
+
+    def _report_other_entries(self, entries: list[MaildirEntry]) -> None:
+        """Account for links, other users' Maildirs and unreadable folders."""
+        balance, names, prefix = self._report.open_balance(), self._names, self._options.prefix
+        for entry in entries:
+            if isinstance(entry, NestedMaildir):
+                balance.leave_out(decode_path(entry.path), OmissionReason.OTHER_MAILDIR, mailboxes=1)
+            elif isinstance(entry, MaildirLink):
+                balance.leave_out(entry.name, OmissionReason.SECOND_VIEW, mailboxes=1)
+                if entry.target in names.chosen and prefix + entry.name not in names.chosen.values():
+                    names.links[prefix + entry.name] = names.chosen[entry.target]
+            elif isinstance(entry, MaildirComplaint):
+                if is_excluded(name := prefix + decode_path(entry.where), self._options.excluded):
+                    balance.leave_out(name, OmissionReason.EXCLUDED, mailboxes=1)
+                    names.unchosen.add(name)
+                else:
+                    self._report.add_problem(entry.where, entry.reason)
+                    names.has_all_folders = False
 
     def _find_renamed(self, rows: dict[str, MailboxRow]) -> None:
         """Find imported mailboxes that have other names here now, unless an export has recorded them under these."""
@@ -161,9 +172,9 @@ class AccountImport:
             if row is None or (row.name in records and records[row.name].id == row.id):
                 continue
             if row.uid_validity == record.uid_validity and not is_below_trash(row, rows.values()):
-                self._local_names[name] = row.name
+                self._names.renamed[name] = row.name
 
-    def _make_hint(self, root: int, entries: list[MaildirFolder | MaildirComplaint]) -> str:
+    def _make_hint(self, root: int, entries: list[MaildirEntry]) -> str:
         """Return advice for a folder that is no Maildir, based on its content; empty if there is none."""
         if is_dbox(root):
             return (
@@ -175,12 +186,11 @@ class AccountImport:
             return ""
         return f"; is {self._report.path}/{below} the one? If all are mailboxes of a public namespace, add --public"
 
-    def _choose_folders(self, entries: list[MaildirFolder | MaildirComplaint]) -> Iterator[MaildirFolder]:
+    def _choose_folders(self, entries: list[MaildirEntry]) -> Iterator[MaildirFolder]:
         """Yield the folders to import, each with a unique and valid mailbox name."""
         used_names: set[str] = set()
         for folder in entries:
-            if isinstance(folder, MaildirComplaint):
-                self._report.add_problem(folder.where, folder.reason)
+            if not isinstance(folder, MaildirFolder):
                 continue
             name = folder.name
             if folder.path and normalize_mailbox_name(name) == INBOX:
@@ -188,13 +198,15 @@ class AccountImport:
                 name = f"{name}_"
             elif folder.path:
                 name = self._options.prefix + name
+            name = normalize_mailbox_name(name)
+            if reason := find_omission([name], self._options.patterns, self._options.excluded):
+                self._omitted[folder.path] = name, reason
+                self._names.unchosen.add(name)
+                continue
             try:
                 name = validate_mailbox_name(name)
             except (MailboxNameInvalid, LimitReached) as error:
                 self._report.add_problem(folder.path, f"it cannot be a mailbox here: {error}")
-                continue
-            if self._options.patterns and not any(fnmatch.fnmatchcase(name, each) for each in self._options.patterns):
-                self._unchosen[folder.path] = name
                 continue
             while name in used_names:
                 name += "_"
@@ -203,7 +215,7 @@ class AccountImport:
             if folder.path and (name != expected_name or has_replaced_characters):
                 self._report.add_remark(folder.path, f"it is called {name} here")
             used_names.add(name)
-            self._names[folder.path] = name
+            self._names.chosen[folder.path] = name
             yield attrs.evolve(folder, name=name)
 
     async def _import_mailbox(self, root: int, folder: MaildirFolder, row: MailboxRow | None) -> None:
@@ -225,183 +237,117 @@ class AccountImport:
             return
         self._report.mailboxes += 1
         if row is None and is_recorded and self._options.is_after_move:
-            self._report.open_balance().leave_out(folder.name, REMOVED_HERE_TEXT, mailboxes=1)
+            self._report.open_balance().leave_out(folder.name, OmissionReason.REMOVED_AFTER_MOVE, mailboxes=1)
         elif row is not None or not self._options.dry_run:
             self._report.open_balance().mailboxes.here += 1
-        if not (is_recorded or self._options.dry_run or self._options.is_after_move):
-            await self._grant_rights(root, folder)
 
-    async def _delete_gone(self, rows: dict[str, MailboxRow]) -> None:
-        """Delete imported mailboxes that the Maildir no longer has, children before parents.
+    # ------------------------------------------------------------ deleting
 
-        A mailbox whose children remain only loses its imported messages.
-        """
-        maildir_names = set(self._names.values())
-        remaining_names = rows.keys() | maildir_names
-        for name, mailbox_record in sorted(self._state.list_mailboxes().items(), reverse=True):
-            if name in maildir_names or name == INBOX:
+    def _list_gone(self) -> dict[str, int]:
+        """Return the ids of the imported mailboxes that the Maildir no longer has, children before parents."""
+        kept = {INBOX, *self._names.chosen.values()}
+        return {
+            name: record.id
+            for name, record in sorted(self._state.list_mailboxes().items(), reverse=True)
+            if not (name in kept or self._options.patterns or is_excluded(name, self._options.excluded))
+        }
+
+    async def _make_room(self, root: int) -> bool:
+        """Delete the copies of all files that have left their folders, and return whether there were any."""
+        if self._report.problems:
+            return False
+        state, rows, count = self._state, await self._read_rows(), self._report.deleted
+        for path, name in self._names.chosen.items():
+            row, record = rows.get(self._names.find_present_name(name)), state.find_mailbox(name)
+            if row is None or record is None or not is_same_mailbox(record, row):
                 continue
-            if name in rows and rows[name].id == mailbox_record.id:
-                if any(other.startswith(f"{name}/") for other in remaining_names):
-                    files = self._state.list_messages(name)
-                    self._report.deleted += await delete_vanished(self._store, self._state, rows[name], files)
-                else:
-                    await self._store.mailboxes.delete(self._account.id, name, IMPORT_ACTOR)
-                    remaining_names = remaining_names - {name}
+            if (files := await self._run.threads.run(list_file_names, root, path)) is not None:
+                vanished = state.list_messages(name).keys() - files
+                self._report.deleted += await delete_vanished(
+                    self._store, state, attrs.evolve(row, name=name), vanished
+                )
+        await self._delete_gone()
+        state.commit()
+        return self._report.deleted > count
+
+    async def _delete_gone(self) -> None:
+        """Delete the imported messages of mailboxes that the Maildir no longer has, and then the empty mailboxes."""
+        if not (gone := self._list_gone()):
+            return
+        rows = await self._read_rows()
+        for name in gone:
+            if (record := self._state.find_mailbox(name)) and is_same_mailbox(record, rows.get(name)):
+                files = self._state.list_messages(name)
+                self._report.deleted += await delete_vanished(self._store, self._state, rows[name], files)
+                if count := (await self._importer.reload_mailbox(rows[name])).messages:
+                    self._report.add_remark(name, f"it no longer exists there, and stays with {count:,} other messages")
+                elif await self._delete_childless(name, rows):
                     self._report.add_remark(name, "it no longer exists there, and was deleted")
+                    await self._delete_unused_parents(name, rows, gone)
+                else:
+                    # The record stays, so that the mailbox is deleted with its last child.
+                    continue
             self._state.forget_mailbox(name)
+
+    async def _delete_childless(self, name: str, rows: dict[str, MailboxRow]) -> bool:
+        """Delete a mailbox unless it has children here or there, and return whether so."""
+        if any(other.startswith(f"{name}/") for other in (*rows, *self._names.chosen.values())):
+            return False
+        await self._store.mailboxes.delete(self._account.id, name, IMPORT_ACTOR)
+        del rows[name]
+        return True
+
+    async def _delete_unused_parents(self, name: str, rows: dict[str, MailboxRow], gone: Collection[str]) -> None:
+        """Delete the parents that a move has created with a mailbox, because a Maildir needs no folders for them."""
+        while self._options.is_part_of_move and (row := rows.get(name := name.rpartition("/")[0])):
+            has_folder = name in (INBOX, *gone, *self._names.chosen.values())
+            if has_folder or row.uid_next > 1 or row.special_use or not await self._delete_childless(name, rows):
+                return
 
     async def _delete_second_copies(self, rows: dict[str, MailboxRow]) -> None:
         """Delete those messages of vanished mailboxes that were also copied to other mailboxes, as after a renaming."""
         state = self._state
-        for name, record in state.list_mailboxes().items():
-            if name not in self._names.values() and name in rows and rows[name].id == record.id:
+        for name, id in self._list_gone().items():
+            if name in rows and rows[name].id == id:
                 files = state.find_copied_twice(name, state.list_messages(name))
                 self._report.deleted += await delete_vanished(self._store, state, rows[name], files)
 
-    # ------------------------------------------------------------ subscriptions, special uses, rights and quota
 
-    def _read_file(self, root: int, name: str, path: str = "") -> bytes:
-        try:
-            with open_folder_at(root, path) as folder:
-                return read_control_file(name, within=folder)
-        except PathUnreadable as error:
-            self._report.add_problem(f"{path}/{name}".lstrip("/"), str(error))
-            return b""
-
-    def _read_subscriptions(self, root: int) -> tuple[str, bytes]:
-        """Return the name and content of Dovecot's or Courier's list of subscriptions. The content may be empty."""
-        data = self._read_file(root, subscriptions_file.FILE_NAME)
-        return (
-            (subscriptions_file.FILE_NAME, data)
-            if data
-            else (courier.SUBSCRIPTIONS_FILE, self._read_file(root, courier.SUBSCRIPTIONS_FILE))
-        )
-
-    async def _apply_subscriptions(
-        self, file: str, data: bytes, present: set[str], rows: dict[str, MailboxRow], *, first: bool
-    ) -> None:
-        """Subscribe to the mailboxes of the list.
-
-        The first run also unsubscribes from unused mailboxes outside the list.
-        """
-        layout = (
-            FolderLayout.FOLDERS
-            if any(path and not path.startswith(".") for path in self._names)
-            else FolderLayout.DOTS
-        )
-        listed_names = set()
-        for name in subscriptions_file.parse_subscriptions(data, layout):
-            try:
-                listed_names.add(self._find_subscribed(name, courier_has_written=file == courier.SUBSCRIPTIONS_FILE))
-            except SoraError as error:
-                self._report.add_problem(file, f"{name!a}: {error}")
-        listed_names = {self._local_names.get(name, name) for name in listed_names}
-        for name in sorted(listed_names - present):
-            await self._store.mailboxes.subscribe(self._account.id, name)
-        if first:
-            for name in sorted(present - listed_names):
-                if name in rows and rows[name].uid_next == 1:
-                    await self._store.mailboxes.unsubscribe(self._account.id, name)
-
-    def _find_subscribed(self, name: str, *, courier_has_written: bool) -> str:
-        """Return the mailbox that a line of the list stands for. Raises `MailboxNameInvalid`, `LimitReached`.
-
-        Courier writes `INBOX.` in front of all names, and lists that were converted from Courier's may still have this.
-        An editor may have added spaces at the end.
-        """
-        inner = name[len(_BELOW_INBOX) :] if name.upper().startswith(_BELOW_INBOX) else name
-        candidates = [inner, inner.rstrip()] if courier_has_written else [name, name.rstrip(), inner, inner.rstrip()]
-        called = [
-            called_name if normalize_mailbox_name(called_name) == INBOX else self._options.prefix + called_name
-            for called_name in candidates
-        ]
-        return validate_mailbox_name(
-            next(
-                (called_name for called_name in called if normalize_mailbox_name(called_name) in self._names.values()),
-                called[0],
-            )
-        )
-
-    async def _assign_special_uses(self, root: int) -> None:
-        """Assign special uses to mailboxes, according to the options, the Maildir or the mailboxes' names."""
-        rows = {row.name: row for row in (await self._store.mailboxes.read_listing(self._account.id)).mailboxes}
-        present_rows = {name: rows[name] for name in self._names.values() if name in rows}
-        lines = self._read_file(root, SPECIAL_USES_FILE).decode("utf-8", "replace").splitlines()
-        special_use_lines = dict(line.split("\t", 1) for line in lines if "\t" in line)
-        uses = {}
-        for use, called in _NAMES_BY_USE.items():
-            if any(row.special_use == use for row in present_rows.values()):
-                continue
-            name = self._options.special_uses.get(use) or special_use_lines.get(use)
-            if name is None:
-                name = next(
-                    (
-                        present_name
-                        for word in (*self._options.special_names.get(use, ()), *called)
-                        for present_name in sorted(present_rows)
-                        if present_name.lower() == word
-                    ),
-                    None,
-                )
-            if name in present_rows:
-                uses[use] = str(name)
-        await self._importer.assign_special_uses(uses)
-
-    async def _grant_rights(self, root: int, folder: MaildirFolder) -> None:
-        """Import the access control list of a mailbox."""
-        name = acl_file.FILE_NAME
-        data = self._read_file(root, name, folder.path)
-        if not data:
-            name = courier.ACCESS_FILE
-            data = self._read_file(root, name, folder.path)
-        acl_path = f"{folder.path}/{name}".lstrip("/")
-        lines, complaints = acl_file.parse_acl(data, self._account.address.rpartition("@")[2])
-        for text in complaints:
-            self._report.add_remark(acl_path, text)
-        row = await self._store.mailboxes.find(self._account.id, folder.name)
-        for line in lines:
-            try:
-                await self._store.grants.change_rights(
-                    row.id, line.identifier, RightsEdit.REPLACE, line.rights, negative=line.negative
-                )
-            except SoraError as error:
-                if error.temporary:
-                    raise
-                self._report.add_remark(acl_path, f"{line.identifier} has no rights here: {error}")
-
-    async def _apply_quota(self, root: int) -> None:
-        """Import the quota of the Maildir, unless the account has a quota already."""
-        first = self._read_file(root, QUOTA_FILE).decode("ascii", "replace").partition("\n")[0]
-        limits = _parse_limits(first)
-        if limits and not (await self._store.quotas.read_account_usage(self._account.id)).limits:
-            await self._store.quotas.set_limits(self._account.id, limits)
-
-
-def _list_folders(root: int) -> list[MaildirFolder | MaildirComplaint]:
-    return list(find_mailboxes(root))
-
-
-def _parse_limits(text: str) -> QuotaLimits:
-    """Parse the first line of `maildirsize` (Maildir++): octets end with S, messages with C; 0 means no limit."""
-    numbers = {
-        rule[-1:]: int(rule[:-1]) for rule in text.strip().split(",") if rule[:-1].isdecimal() and len(rule) < 20
-    }
-    return QuotaLimits(storage=numbers.get("S") or None, messages=numbers.get("C") or None)
+def _read_scripts(path: str) -> scripts.ScriptListing:
+    try:
+        return scripts.find_scripts(Path(path))
+    except PathUnreadable as error:
+        return scripts.ScriptListing(unreadable={path: str(error)})
 
 
 async def import_maildir(run: BulkRun, options: ImportOptions, report: AccountReport) -> None:
     """Import the Maildir and the filter scripts of one account. Raises `PathUnreadable` and `SoraError`."""
     report.open_balance().is_dry_run = options.dry_run
-    account = await provide_account(run.storage.store.accounts, report.account, dry_run=options.dry_run)
-    is_after_move = options.is_part_of_move and account.moved_at is not None
-    options = attrs.evolve(
-        options, is_after_move=is_after_move, waits_for_uids=options.is_part_of_move and not is_after_move
-    )
+    store = run.storage.store
+    account = await provide_account(store.accounts, report.account, dry_run=options.dry_run)
+    listing = options.scripts if options.sieve_path is None else _read_scripts(options.sieve_path)
     async with use_state(run, report, account, is_written=not options.dry_run, is_maildir=options.public) as state:
-        await AccountImport(run, state, options, account=account, report=report).import_account()
-        found = options.scripts if options.sieve_path is None else list(scripts.find_scripts(Path(options.sieve_path)))
-        if found is not None:
-            await import_scripts(run, report, account.id, found, is_after_move=is_after_move)
+        heads, source = await store.import_progress.read_heads(account.id), state.name_source(report.path)
+        move = find_move_record(heads)
+        is_source_of_move = move is not None and move.source == source
+        is_after_move = account.moved_at is not None and (
+            options.is_part_of_move or (is_source_of_move and not options.again)
+        )
+        is_before_move = options.is_part_of_move and not is_after_move
+        options = attrs.evolve(options, scripts=listing, is_after_move=is_after_move, waits_for_uids=is_before_move)
+        merge = SettingsMerge(
+            store,
+            account.id,
+            source,
+            is_dry_run=options.dry_run,
+            overwrites=options.again,
+            restored_kinds=_RESTORED_UNTIL_SWITCH if is_before_move else (),
+        )
+        merge.read_record(heads, has_earlier_runs=state.is_complete)
+        await AccountImport(run, state, options, account=account, report=report).import_account(merge)
+        if options.is_part_of_move and not (is_source_of_move or options.dry_run):
+            await write_move_record(store.import_progress, account.id, DovecotMoveRecord(report.account, source))
+    if options.sieve_path and listing and listing.scripts and not any(script.is_active for script in listing.scripts):
+        report.add_remark(options.sieve_path, "no link marks a script as active; to activate one, name its file")
     if options.clean and not options.dry_run:
         remove_state(Path(report.path) / FILE_NAME)

@@ -16,7 +16,7 @@ from sora import aio
 from sora.core.errors import OverQuota, SoraError
 from sora.core.mailbox.names import INBOX
 from sora.mail.account_report import AccountReport
-from sora.mail.import_balance import NOT_CHOSEN_TEXT, REMOVED_HERE_TEXT
+from sora.mail.import_balance import OmissionReason
 from sora.mail.storing.batches import raise_over_quota, split_batches
 from sora.mail.storing.importing import (
     ForeignMessage,
@@ -57,7 +57,6 @@ PROCESSES_FROM_MESSAGES: Final = 1_000
 """With fewer new messages no processes are started: a start takes as long as some hundred messages."""
 _FILES_PER_STAT: Final = 1_024
 """The number of files whose sizes and dates are read at once."""
-_WAITING_TEXT: Final = "it has arrived during this run, and waits for the next"
 
 
 @attrs.define
@@ -129,7 +128,7 @@ class MailboxImport:
         imported = state.list_messages(self._name) if mailbox_record is not None else {}
         if mailbox_record is not None and now and now == mailbox_record.signature:
             names = await run.threads.run(list_file_names, self._root, self._folder.path)
-            if names is not None and all(name in imported for name in names):
+            if names is not None and self._is_up_to_date(names, imported):
                 self._balance.messages.source += len(names)
                 await self._count_known(row, [imported[name] for name in names])
                 return
@@ -145,6 +144,9 @@ class MailboxImport:
         run.progress.add_expected(len(new))
         if options.dry_run:
             await self._count_new(row, new, 1 if mailbox_record is None else mailbox_record.uid_next)
+            return
+        if options.is_after_move and row is None and mailbox_record is not None and not new:
+            # Its user has deleted or renamed the mailbox.
             return
         mailbox = await self._prepare_mailbox()
         self._uid_next = mailbox_record.uid_next if mailbox_record is not None else 1
@@ -172,6 +174,11 @@ class MailboxImport:
         self._record_mailbox(mailbox, now if covers_all_dates and len(self._report.problems) == problems else "")
         state.commit()
 
+    def _is_up_to_date(self, names: Collection[str], imported: Collection[str]) -> bool:
+        """Tell whether no file is to be copied, and no copy to be deleted, which an earlier run may have kept."""
+        deletes = self._options.delete and not self._options.is_after_move
+        return all(name in imported for name in names) and not (deletes and len(imported) > len(names))
+
     async def _list_files(self) -> None:
         """Read which files the folder has, and count them for the balance."""
         listed = self._files = await self._run.threads.run(list_mailbox, self._root, self._folder.path)
@@ -183,7 +190,7 @@ class MailboxImport:
             add_complaint(f"{self._folder.path}/{file}".lstrip("/"), reason)
         if self._options.waits_for_uids and listed.uid_list.uid_validity and not self._options.dry_run:
             listed.files = [file for file in listed.files if file.uid is not None]
-            self._balance.leave_out(self._name, _WAITING_TEXT, messages=count - len(listed.files))
+            self._balance.leave_out(self._name, OmissionReason.WAITING, messages=count - len(listed.files))
 
     async def _count_known(self, row: MailboxRow | None, records: Sequence[ImportedMessage]) -> None:
         """Look for the copies that earlier runs have made, and count them."""
@@ -191,7 +198,8 @@ class MailboxImport:
         here = sum(record.uid in uids for record in records)
         self._report.known += len(records)
         self._balance.messages.here += here
-        self._balance.leave_out(self._name, REMOVED_HERE_TEXT, messages=len(records) - here)
+        reason = OmissionReason.REMOVED_AFTER_MOVE if self._options.is_part_of_move else OmissionReason.REMOVED_HERE
+        self._balance.leave_out(self._name, reason, messages=len(records) - here)
 
     async def _count_new(self, row: MailboxRow | None, files: Sequence[MaildirFile], uid_from: int) -> None:
         """Count what a run would copy. The files are read only if the mailbox has messages without a record."""
@@ -215,7 +223,7 @@ class MailboxImport:
         """Return the record of the last run, or delete one that is no longer valid."""
         options = self._options
         record = None if options.again else self._state.find_mailbox(self._name)
-        if record is not None and not _is_same_mailbox(record, row) and not options.is_after_move:
+        if record is not None and not is_same_mailbox(record, row) and not options.is_after_move:
             # The mailbox was deleted here or the database was restored.
             record = None
         if record is None:
@@ -289,13 +297,17 @@ class MailboxImport:
         """Return the mailbox, created if necessary; it gets the UIDVALIDITY of the Maildir if UIDs are to be kept."""
         numbers, importer = self._files.uid_list, self._importer
         if self._options.is_after_move:
-            return await importer.find_or_create_mailbox(self._name, subscribed=self._options.subscribed)
+            return await importer.find_or_create_mailbox(
+                self._name, subscribed=self._options.subscribed, private=self._options.private
+            )
         if self._make_unique_id is None and self._name == INBOX:
             try:
                 self._make_unique_id = unique_ids.make_unique_id_maker(numbers.pop3_format or unique_ids.DEFAULT_FORMAT)
             except ValueError as error:
                 self._report.add_remark(self._format_place(), f"POP3 will have other unique ids: {error}")
-        row = await importer.find_or_create_mailbox(self._local_name, subscribed=self._options.subscribed)
+        row = await importer.find_or_create_mailbox(
+            self._local_name, subscribed=self._options.subscribed, private=self._options.private
+        )
         if not self._options.preserve_uids:
             return row
         if not numbers.uid_validity:
@@ -323,7 +335,7 @@ class MailboxImport:
                 for file, (size, arrived) in zip(part, sizes_and_dates, strict=True)
                 if self._options.includes_date(arrived)
             ]
-            self._balance.leave_out(self._name, NOT_CHOSEN_TEXT, messages=len(part) - len(sized_files))
+            self._balance.leave_out(self._name, OmissionReason.OTHER_DATE, messages=len(part) - len(sized_files))
             for batch in split_batches(sized_files, itemgetter(1)):
                 yield [file for file, _ in batch], sum(size for _, size in batch)
 
@@ -470,7 +482,7 @@ class MailboxImport:
         self._state.record_flags(self._name, letters)
 
 
-def _is_same_mailbox(record: ImportedMailbox, row: MailboxRow | None) -> bool:
+def is_same_mailbox(record: ImportedMailbox, row: MailboxRow | None) -> bool:
     """Tell whether a mailbox is the recorded one and still has all UIDs that were assigned then."""
     return (
         row is not None

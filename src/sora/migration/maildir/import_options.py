@@ -1,12 +1,12 @@
 """The options of an import from a Maildir."""
 
-from collections.abc import Sequence
 from datetime import datetime
 
 import attrs
 
 from sora.migration.maildir import unique_ids
-from sora.migration.maildir.scripts import FoundScript
+from sora.migration.maildir.script_translation import ForeignNaming
+from sora.migration.maildir.scripts import ScriptListing
 
 
 @attrs.frozen(kw_only=True)
@@ -16,6 +16,8 @@ class ImportOptions:
     size_max: int
     patterns: tuple[str, ...] = ()
     """Patterns for mailbox names, in which `*` matches anything. Empty: all mailboxes."""
+    excluded: tuple[str, ...] = ()
+    """Patterns for mailboxes that are left out."""
     prefix: str = ""
     """Added in front of all names except INBOX: the prefix of the other server's namespace."""
     special_uses: dict[str, str] = attrs.Factory(dict)
@@ -26,8 +28,12 @@ class ImportOptions:
     """Whether the folder is the root of a public namespace, which has no INBOX."""
     sieve_path: str | None = None
     """The path of the filter scripts; None: there are none."""
-    scripts: Sequence[FoundScript] | None = None
+    scripts: ScriptListing | None = None
     """The filter scripts, if the other server was asked for them."""
+    naming: ForeignNaming = attrs.Factory(ForeignNaming)
+    """How the filter scripts name mailboxes."""
+    automatic_mailboxes: dict[str, bool] = attrs.Factory(dict)
+    """Mailboxes that all users have there, even without a folder, and whether they are always subscribed to."""
     preserve_uids: bool = False
     dry_run: bool = False
     clean: bool = False
@@ -40,6 +46,8 @@ class ImportOptions:
     """Whether the import is part of a move. This determines `waits_for_uids` and `is_after_move`."""
     subscribed: bool = False
     """Whether to subscribe to created mailboxes."""
+    private: bool = False
+    """Whether created mailboxes start without the rights of their parents, because the source says who has rights."""
     waits_for_uids: bool = False
     """Whether messages without a UID wait for the next run, so that Dovecot can assign their UIDs."""
     is_after_move: bool = False

@@ -14,18 +14,22 @@ from twisted.internet.defer import Deferred
 from sora import aio
 from sora.core.account_name import parse_listed_name
 from sora.mail.account_report import AccountReport
+from sora.mail.address_directory import provide_account
 from sora.mail.storing.importing import ExportedMessage, MailboxExporter
 from sora.migration.bulk_run import BulkRun
 from sora.migration.maildir.dovecot import Dovecot, DovecotMailLocation
 from sora.migration.maildir.dovecot_survey import DovecotSurvey
-from sora.migration.maildir.export_account import export_maildir
+from sora.migration.maildir.export_account import export_maildir, translate_scripts
 from sora.migration.maildir.export_mailbox import ExportOptions
 from sora.migration.maildir.import_account import import_maildir
 from sora.migration.maildir.import_options import ImportOptions
-from sora.migration.maildir.import_scripts import import_scripts
+from sora.migration.maildir.import_rights import format_right_settings, read_local_rights
+from sora.migration.maildir.import_scripts import ScriptImport, read_account_scripts
+from sora.migration.maildir.move_record import find_move_record
 from sora.migration.maildir.recorded_messages import use_state
 from sora.migration.maildir.state_database import ImportedMessage, MaildirStateDatabase, MessageToRecord
 from sora.migration.safe_files import PathUnreadable
+from sora.migration.settings_merge import SUBSCRIBED, ImportedSetting, SettingsMerge
 from sora.storage.interfaces.accounts import UID_GAP, AccountRow
 
 T = TypeVar("T")
@@ -71,13 +75,25 @@ class MoveTools:
             report.mailboxes, report.messages, report.octets = counts
             report.add_remark(home.maildir, "Dovecot copies the mail there before the import")
             survey = DovecotSurvey(self.dovecot, user, home)
-            if (scripts := await self.run_in_thread(survey.read_scripts)) is not None:
-                await import_scripts(self.run, report, account.id, scripts)
-            await self.run.threads.run(survey.add_to_balance, report)
+            options = attrs.evolve(self.options, scripts=await self.run_in_thread(survey.read_scripts))
+            merge = SettingsMerge(self.run.storage.store, account.id, home.maildir, is_dry_run=True)
+            await ScriptImport(self.run, merge, options, report).import_scripts(None)
+            await self.run.threads.run(survey.add_to_balance, report, self.options.excluded)
             return
-        if not (home.is_copy or dry_run):
-            await self.run_in_thread(lambda: self.dovecot.assign_uids(user))
+        if not home.is_copy:
+            await self.prepare_maildir(user, home)
         await self.import_user(user, home, report)
+
+    async def prepare_maildir(self, user: str, home: DovecotMailLocation) -> None:
+        """Make Dovecot assign UIDs, and create the Maildir of a user without mail. Raises `PathUnreadable`."""
+        if not os.path.isdir(os.path.join(home.maildir, "cur")):
+            store = self.run.storage.store
+            account = await provide_account(store.accounts, parse_listed_name(user), dry_run=self.options.dry_run)
+            if find_move_record(await store.import_progress.read_heads(account.id)) is not None:
+                raise PathUnreadable("the Maildir of the earlier runs is gone; is its disk mounted?")
+            await self.run_in_thread(lambda: self.dovecot.create_inbox(user))
+        if not self.options.dry_run:
+            await self.run_in_thread(lambda: self.dovecot.assign_uids(user))
 
     async def import_user(self, user: str, home: DovecotMailLocation, report: AccountReport) -> None:
         """Import a user's Maildir and filter scripts, and account for everything else that Dovecot has."""
@@ -86,9 +102,11 @@ class MoveTools:
             self.options,
             scripts=await self.run_in_thread(survey.read_scripts),
             special_names=await self.run_in_thread(survey.list_special_names),
+            naming=await self.run_in_thread(survey.find_naming),
+            automatic_mailboxes=await self.run_in_thread(survey.list_automatic_mailboxes),
         )
         await import_maildir(self.run, options, report)
-        await self.run.threads.run(survey.add_to_balance, report)
+        await self.run.threads.run(survey.add_to_balance, report, self.options.excluded)
 
 
 class MoveDirection(ABC):
@@ -138,7 +156,7 @@ class MoveDirection(ABC):
                 lambda: tools.dovecot.find_mail_location(user, staging=tools.staging, copies=True)
             )
         elif self.account.moved_at is None:
-            await tools.run_in_thread(lambda: tools.dovecot.assign_uids(user))
+            await tools.prepare_maildir(user, self.location)
         return await tools.run.run_for_account(
             user, self.location.maildir, partial(tools.import_user, user, self.location)
         )
@@ -246,20 +264,40 @@ class MoveToDovecot(MoveDirection):
         await aio.sleep(self.tools.run.clock, PROXY_CLOSE_TIME)
 
     async def finish(self) -> list[str]:
-        tools, store = self.tools, self.tools.run.storage.store
+        tools = self.tools
         report = await self._run_export_pass(UID_GAP)
         # Even if the record of the import was lost, that of the export now tells which messages arrive late.
         async with use_state(tools.run, report, self.account, is_written=True) as state:
+            source = state.name_source(report.path)
             state.record_end()
         if self.location.is_copy:
             await tools.run_in_thread(lambda: tools.dovecot.restore_copy(self.user, self.location.maildir))
-        rows = await store.scripts.list_script_rows(self.account.id)
-        texts = await store.scripts.read_scripts([(self.account.id, row.name) for row in rows])
-        active = next((row.name for row in rows if row.active), None)
-        scripts = {name: text for (_, name), text in texts.items()}
-        if scripts:
-            await tools.run_in_thread(lambda: tools.dovecot.replace_scripts(self.user, scripts, active))
+        await self._hand_over_settings(source)
         return report.problems
+
+    async def _hand_over_settings(self, source: str) -> None:
+        """Replace Dovecot's scripts, and record that all settings follow Dovecot's again."""
+        tools, store, account = self.tools, self.tools.run.storage.store, self.account.id
+        survey, here = (
+            DovecotSurvey(tools.dovecot, self.user, self.location),
+            await read_account_scripts(store, account),
+        )
+        if here.texts or (await tools.run_in_thread(survey.read_scripts)).scripts:
+            names = await tools.run_in_thread(lambda: tools.dovecot.list_mailboxes(self.user))
+            texts, remarks = translate_scripts(here.texts, await tools.run_in_thread(survey.find_naming), names)
+            await tools.run_in_thread(lambda: tools.dovecot.replace_scripts(self.user, texts, here.active))
+            for remark in remarks:
+                tools.report_step(self.user, f"note: {remark}")
+        merge = SettingsMerge(store, account, source)
+        subscriptions = (await store.mailboxes.read_listing(account)).subscriptions
+        await merge.record_exported(
+            {
+                ImportedSetting.SCRIPT: here.text_settings,
+                ImportedSetting.ACTIVE_SCRIPT: here.active_settings,
+                ImportedSetting.RIGHT: format_right_settings(await read_local_rights(store, account)),
+                ImportedSetting.SUBSCRIPTION: dict.fromkeys(subscriptions, SUBSCRIBED),
+            }
+        )
 
     async def fetch_late_mail(self) -> AccountReport:
         report = await (

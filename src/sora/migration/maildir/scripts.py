@@ -1,7 +1,7 @@
 """Reads and writes filter scripts in Pigeonhole's format: files `NAME.sieve`, and a link to the active script."""
 
 import os
-from collections.abc import Iterator
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
@@ -28,8 +28,20 @@ class MaildirScript:
     """The script's place, for reports."""
 
 
-FoundScript = MaildirScript | tuple[str, str]
-"""A script, or the place of one that cannot be read, with the reason."""
+@attrs.define
+class ScriptListing:
+    """What a source says about a user's scripts."""
+
+    scripts: list[MaildirScript] = attrs.Factory(list)
+    unreadable: dict[str, str] = attrs.Factory(dict)
+    """The reasons why scripts cannot be read, by their places."""
+    has_answered: bool = True
+    """Whether the source has listed all scripts."""
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the user has no other scripts than `scripts`."""
+        return self.has_answered and not self.unreadable
 
 
 def read_active_script(path: Path, folder: int) -> MaildirScript:
@@ -42,8 +54,17 @@ def read_active_script(path: Path, folder: int) -> MaildirScript:
     return MaildirScript(_DEFAULT_NAME if called in ("", "dovecot") else called, text, True, str(path))
 
 
-def find_scripts(path: Path) -> Iterator[FoundScript]:
-    """Yield the scripts of a folder, or the single script of a file, which is active.
+def check_user_path(path: Path) -> ScriptListing | None:
+    """Return a listing without scripts if the path of one of many users is missing, or may lead to another's."""
+    if not os.path.lexists(path):
+        return ScriptListing(has_answered=False)
+    if not Path(os.path.realpath(path)).is_relative_to(os.path.realpath(path.parent)):
+        return ScriptListing(unreadable={str(path): "it is a link out of its folder, and is not followed"})
+    return None
+
+
+def find_scripts(path: Path) -> ScriptListing:
+    """Return the scripts of a folder, or the single script of a file, which is active.
 
     Raises `PathUnreadable` if the path does not exist.
     """
@@ -53,31 +74,35 @@ def find_scripts(path: Path) -> Iterator[FoundScript]:
             name = path.name if not path.is_symlink() else os.readlink(path)
         target = path.parent / name
         with open_folder(str(target.parent)) as folder:
-            yield read_active_script(target, folder)
-        return
-    active = _find_active(path)
+            return ScriptListing([read_active_script(target, folder)], has_answered=False)
+    listing = ScriptListing()
     with open_folder(str(path)) as folder:
+        link, active = _find_active(Path(os.path.abspath(path)))
         for name in sorted(os.listdir(folder)):
-            if not name.endswith(SCRIPT_ENDING) or name.startswith("."):
+            if not name.endswith(SCRIPT_ENDING) or name.startswith(".") or name == link:
                 continue
+            file = f"{path}/{name}"
             try:
                 text = read_file(name, within=folder, size_max=SIEVE_SCRIPT_MAX)[0]
             except (FileNotFoundError, PathUnreadable) as error:
-                yield f"{path}/{name}", str(error)
+                listing.unreadable[file] = str(error)
             else:
-                yield MaildirScript(name.removesuffix(SCRIPT_ENDING), text, name == active, f"{path}/{name}")
+                listing.scripts.append(MaildirScript(name.removesuffix(SCRIPT_ENDING), text, name == active, file))
+    return listing
 
 
-def _find_active(path: Path) -> str | None:
-    for link in (path / ACTIVE_LINK, path.parent / ACTIVE_LINK):
-        if link.is_symlink():
+def _find_active(path: Path) -> tuple[str, str]:
+    """Return the link to a folder's active script, relative to the folder, and the script's file; or empty names."""
+    # Mail-in-a-Box names the link after the folder, and iRedMail does not hide it.
+    for name in (ACTIVE_LINK, f"../{ACTIVE_LINK}", f"../{path.name}.sieve", "dovecot.sieve", "../dovecot.sieve"):
+        if (link := path / name).is_symlink():
             target = Path(os.path.normpath(link.parent / os.readlink(link)))
-            if target.parent == Path(os.path.normpath(path)):
-                return target.name
-    return None
+            if target.parent == path:
+                return name, target.name
+    return "", ""
 
 
-def write_scripts(path: Path, scripts: dict[str, bytes], active: str | None) -> None:
+def write_scripts(path: Path, scripts: Mapping[str, bytes], active: str | None) -> None:
     """Write scripts into a folder, with the link to the active one. Raises `OSError`.
 
     Other scripts in the folder stay.

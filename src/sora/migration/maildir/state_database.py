@@ -193,6 +193,11 @@ class MaildirStateDatabase:
         """Whether a run was completed, with subscriptions and all other data besides the mailboxes."""
         return self._read_fact("ended") is not None
 
+    def name_source(self, path: str) -> str:
+        """Return the path that the Maildir had at its first import, which still identifies it in another place."""
+        self._database.execute("INSERT OR IGNORE INTO facts VALUES ('source', ?)", (ascii(os.path.realpath(path)),))
+        return str(self._read_fact("source"))
+
     def record_end(self) -> None:
         """Record that a run was completed."""
         self._database.execute("INSERT OR REPLACE INTO facts VALUES ('ended', 'yes')")
@@ -334,7 +339,7 @@ def _has_mailboxes(path: str) -> bool:
         return True
     try:
         with open_folder(path) as root:
-            return is_mailbox_root(root, list(find_mailboxes(root)))
+            return is_mailbox_root(root, find_mailboxes(root))
     except (OSError, PathUnreadable):
         return False
 

@@ -22,6 +22,14 @@ _GROUPWARE_NAMES = frozenset(
         *("contacts", "kontakte", "contactos", "contatos", "contatti", "contactpersonen", "kontakter", "kontakty"),
         *("tasks", "aufgaben", "tâches", "tareas", "tarefas", "attività", "taken", "uppgifter", "zadania", "úkoly"),
         *("notes", "notizen", "notas", "note", "notities", "journal", "diario", "logboek"),
+        *("kalenteri", "yhteystiedot", "tehtävät", "muistiinpanot", "muistilaput", "päivyri", "anteckningar"),
+        *("opgaver", "oppgaver", "noter", "notater", "kontaktpersoner", "logg", "notatki", "dziennik", "poznámky"),
+        *("deník", "kalendár", "úlohy", "naptár", "névjegyalbum", "névjegyek", "feladatok", "feljegyzések", "napló"),
+        *("takvim", "kişiler", "görevler", "notlar", "kalendar", "koledar", "kontakti", "stiki", "zadaci", "opravila"),
+        *("kalendorius", "kalendārs", "kontaktai", "kontaktid", "calendari", "contactes", "tasques", "anotações"),
+        *("календарь", "календар", "контакты", "контакти", "задачи", "завдання", "заметки", "нотатки"),
+        *("ημερολόγιο", "επαφές", "εργασίες", "σημειώσεις", "לוח שנה", "אנשי קשר", "التقويم", "جهات الاتصال"),
+        *("予定表", "連絡先", "タスク", "メモ", "日历", "联系人", "任务", "行事曆", "連絡人", "일정", "연락처", "작업"),
     )
 )
 """The folders in which Exchange keeps other things than mail. IMAP does not mark them."""

@@ -4,7 +4,6 @@ The progress is stored in the database (`pull_progress`). So an interrupted run 
 """
 
 from collections.abc import Callable, Sequence
-from fnmatch import fnmatchcase
 from functools import partial
 from typing import Final
 
@@ -15,10 +14,11 @@ from sora.core.errors import OverQuota, SoraError, StoreStaysAway
 from sora.core.mailbox.names import INBOX
 from sora.mail.account_report import AccountReport, format_places
 from sora.mail.address_directory import provide_account
-from sora.mail.import_balance import NOT_CHOSEN_TEXT, VIEW_TEXT
+from sora.mail.import_balance import OmissionReason
 from sora.mail.storing.batches import is_fatal
-from sora.mail.storing.importing import IMPORT_ACTOR
+from sora.mail.storing.importing import IMPORT_ACTOR, is_below_trash
 from sora.migration.bulk_run import BulkRun
+from sora.migration.mailbox_patterns import find_omission, is_excluded
 from sora.migration.pull.names import (
     MailboxToPull,
     choose_mailbox,
@@ -33,8 +33,11 @@ from sora.migration.pull.pulled_messages import NO_MAILBOX
 from sora.migration.pull.remote import RemoteReader
 from sora.migration.pull.remote_changes import delete_gone_messages
 from sora.migration.pull.remote_session import RemoteAccount, RemoteAway, RemoteRefused, RemoteSession
+from sora.migration.pull.source_identity import find_former_source, is_own_account
+from sora.migration.settings_merge import SettingsMerge
 
-_SHARED_TEXT: Final = "mail of other users, or public; --shared copies it"
+_OWN_ACCOUNT_TEXT: Final = "this is the account here itself, so nothing is copied: name the old server with --host"
+_EXCHANGE_TEXT: Final = "any online archive or folders with a slash in their names, which Exchange hides from IMAP"
 
 
 class AccountPull:
@@ -47,15 +50,21 @@ class AccountPull:
         self._account = context.importer.account
         self._options = context.options
         self._report = context.report
+        self._has_subscriptions = False
+        """Whether the source has answered the question for them."""
 
     async def pull_account(self) -> None:
         """Copy all new messages and changes, and fill the balance. Raises `SoraError`."""
-        context, report = self._context, self._report
         choices = await self._list_mailboxes()
-        await context.read_mailboxes()
-        await context.records.read_heads(
-            list(context.rows.values()), report.path, {choice.name: choice.record_name for choice in choices}
-        )
+        await self._context.read_mailboxes()
+        await self._identify_source(choices)
+        if not await self._copy_mailboxes(self._strip_namespace(choices), may_make_room=self._options.delete):
+            self._report.restart_comparison()
+            await self._copy_mailboxes(self._strip_namespace(await self._list_mailboxes()), may_make_room=False)
+
+    async def _copy_mailboxes(self, choices: Sequence[MailboxToPull], *, may_make_room: bool) -> bool:
+        """Copy, and then delete. Returns False if it had to delete first because of the quota, and must be repeated."""
+        context, report = self._context, self._report
         pulls = [await self._plan_pull(choice) for choice in choices if not await self._leave_out(choice)]
         vanished = await self._find_vanished(choices)
         if context.remote.session.is_gmail or any(pull.to_pull.is_view for pull in pulls):
@@ -68,19 +77,66 @@ class AccountPull:
             await self._look_for_moved_mail(pulls, choices)
             is_stopped = False
         except (RemoteAway, RemoteRefused, OverQuota) as error:
+            if isinstance(error, OverQuota) and may_make_room and await self._make_room(pulls, vanished):
+                return False
             report.add_problem(report.path, str(error))
             is_stopped = True
         await context.read_mailboxes()
         for pull in pulls:
             await pull.add_to_balance()
-        if self._options.dry_run or is_stopped:
-            return
-        await self._copy_settings(pulls)
-        if self._options.delete:
-            vanished = [] if report.problems or self._options.patterns else vanished
-            checked = [pull.progress for pull in pulls if pull.shows_all]
-            report.deleted += await delete_gone_messages(self._store.messages, context.records, checked + vanished)
-            await self._delete_mailboxes(vanished, pulls)
+        if not (self._options.dry_run or is_stopped):
+            await self._copy_settings(pulls, vanished)
+            if self._options.delete:
+                await self._delete_gone(pulls, vanished)
+        return True
+
+    async def _delete_gone(self, pulls: Sequence[MailboxPull], vanished: Sequence[PullProgress]) -> None:
+        vanished = [] if self._report.problems or self._options.patterns else vanished
+        checked = [*(pull.progress for pull in pulls if pull.shows_all), *vanished]
+        self._report.deleted += await delete_gone_messages(self._store.messages, self._context.records, checked)
+        await self._delete_mailboxes(vanished, pulls)
+
+    async def _make_room(self, pulls: Sequence[MailboxPull], vanished: Sequence[PullProgress]) -> bool:
+        """Delete the copies of all messages that have left their mailboxes, and return whether there were any."""
+        if self._report.problems:
+            return False
+        for pull in pulls:
+            await pull.mark_gone_messages()
+        await self._delete_gone(pulls, vanished)
+        return self._report.deleted > 0
+
+    async def _identify_source(self, choices: Sequence[MailboxToPull]) -> None:
+        """Find the records of the source, also under a former name. Raises `RemoteRefused` for the account itself."""
+        context, records = self._context, self._context.records
+        if await is_own_account(context):
+            raise RemoteRefused(_OWN_ACCOUNT_TEXT)
+        wire_names = {choice.name: choice.record_name for choice in choices}
+        await records.read_heads(list(context.rows.values()), self._report.path, wire_names)
+        source = records.find_named_source()
+        if source is None and (source := await find_former_source(context, [choice.remote for choice in choices])):
+            self._report.add_remark(self._report.path, f"it has the mail of {source!a}, whose copy is continued")
+        await records.choose_source(source, is_written=not self._options.dry_run)
+
+    def _strip_namespace(self, choices: list[MailboxToPull]) -> list[MailboxToPull]:
+        """Remove the prefix of the user's namespace, unless the options decide, or earlier runs have kept it."""
+        context, wire_prefix = self._context, self._context.remote.personal_prefix
+        below = [choice.remote for choice in choices if choice.remote.wire_name.startswith(wire_prefix)]
+        if self._options.strip is not None or not wire_prefix or not below:
+            return choices
+        prefix = decode_name(attrs.evolve(below[0], wire_name=wire_prefix)) + "/"
+        has_prefix = {
+            head.wire_name: (head.chosen_name or context.rows[head.mailbox].name).startswith(prefix)
+            for head in context.records.heads.values()
+            if head.source == context.records.source and (head.chosen_name or head.mailbox in context.rows)
+        }
+        # A new mailbox belongs beside the earlier ones.
+        default = any(has_prefix.values())
+        return [
+            choice
+            if has_prefix.get(choice.record_name, default)
+            else choose_mailbox(choice.remote, self._options.renamed, strip=prefix)
+            for choice in choices
+        ]
 
     async def _list_mailboxes(self) -> list[MailboxToPull]:
         """Return the source's mailboxes. Views come last, because they bring only what no other mailbox has."""
@@ -91,38 +147,51 @@ class AccountPull:
             report.add_problem("a mailbox", f"the server lists it in a way that is not understood: {line[:300]!a}")
         try:
             context.subscribed = await self._run_in_thread(context.remote.list_subscribed)
+            self._has_subscriptions = True
         except RemoteRefused as error:
             report.add_remark("subscriptions", f"they are not copied: {error}")
+            report.open_balance().add_exception("any subscriptions")
         context.label_mailboxes = find_label_mailboxes(mailboxes)
-        choices = [choose_mailbox(mailbox, self._options.renamed, strip=self._options.strip) for mailbox in mailboxes]
+        choices = [
+            choose_mailbox(mailbox, self._options.renamed, strip=self._options.strip or "") for mailbox in mailboxes
+        ]
         if not any(decode_name(mailbox).upper() == INBOX for mailbox in mailboxes):
             report.add_doubt(INBOX, "the server does not list it, and may hide more")
         if context.remote.session.is_gmail and not any(choice.has_all_mail for choice in choices):
             report.add_doubt("All Mail", "Gmail hides it, and so archived mail: choose 'Show in IMAP' for this label")
+        if "ACL" in context.remote.session.capabilities:
+            report.open_balance().add_exception("any rights of other users")
+        if context.remote.session.is_exchange:
+            report.open_balance().add_exception(_EXCHANGE_TEXT)
         return sorted(choices, key=lambda choice: (choice.is_view, not choice.has_all_mail))
 
     async def _leave_out(self, choice: MailboxToPull) -> bool:
         """Tell whether a mailbox is not to be copied, and then enter it into the balance."""
         options, remote, name = self._options, self._context.remote, decode_name(choice.remote)
         if not (choice.remote.is_personal or options.shared or name in options.renamed):
-            reason = _SHARED_TEXT
+            reason = OmissionReason.SHARED
         elif remote.session.is_gmail and choice.is_view and not choice.has_all_mail:
-            reason = VIEW_TEXT
-        elif options.patterns and not any(fnmatchcase(choice.name, pattern) for pattern in options.patterns):
-            reason = NOT_CHOSEN_TEXT
+            reason = OmissionReason.SECOND_VIEW
+        elif omission := find_omission([choice.name, name], options.patterns, options.excluded):
+            reason = omission
         else:
             return False
         count = await self._run_in_thread(remote.count_messages, choice.remote) or 0
         balance = self._report.open_balance()
         balance.count_mailbox(count)
-        balance.leave_out(name, reason, messages=count, mailboxes=1, has_other_copy=reason == VIEW_TEXT)
+        balance.leave_out(name, reason, messages=count, mailboxes=1)
         return True
 
     async def _plan_pull(self, choice: MailboxToPull) -> MailboxPull:
         context = self._context
         progress = await context.records.find_progress(choice.record_name)
         row = context.rows.get(progress.head.mailbox)
-        if self._options.again or (row is not None and row.uid_validity != progress.head.local_uid_validity):
+        is_deleted = row is None or is_below_trash(row, context.rows.values())
+        if is_deleted and progress.head.chosen_name not in ("", choice.name):
+            # This is a second try with another target. With the same target, a user's deletion lasts.
+            progress.start_anew()
+            progress.head.mailbox, progress.head.chosen_name = NO_MAILBOX, choice.name
+        elif self._options.again or (row is not None and row.uid_validity != progress.head.local_uid_validity):
             progress.start_anew()
         if (name := find_changed_name(choice.remote)) is not None:
             self._report.add_remark(name, f"it is called {choice.name} here")
@@ -132,6 +201,7 @@ class AccountPull:
         """Return the records of mailboxes that the source no longer lists, with all messages marked as gone."""
         records, listed = self._context.records, {choice.record_name for choice in choices}
         heads = [head for head in records.heads.values() if head.source == records.source and head.mailbox]
+        heads = [head for head in heads if not is_excluded(head.chosen_name, self._options.excluded)]
         vanished = [await records.read_progress(head) for head in heads if head.wire_name not in listed]
         for progress in vanished:
             progress.head.status = []
@@ -174,16 +244,21 @@ class AccountPull:
                 format_places(places), "mail may have been moved there meanwhile: repeat the command"
             )
 
-    async def _copy_settings(self, pulls: Sequence[MailboxPull]) -> None:
+    async def _copy_settings(self, pulls: Sequence[MailboxPull], vanished: Sequence[PullProgress]) -> None:
         """Give the mailboxes here the subscriptions and special uses that they have there."""
-        context, uses = self._context, {}
+        context, uses, subscribed = self._context, {}, set()
+        ids = {progress.head.mailbox for progress in (*(pull.progress for pull in pulls), *vanished)}
+        answered = {row.name for row in context.rows.values() if row.id in ids and self._has_subscriptions}
         for pull in pulls:
             if (row := context.rows.get(pull.progress.head.mailbox)) is None:
                 continue
             if pull.to_pull.remote.wire_name in context.subscribed:
-                await self._store.mailboxes.subscribe(self._account, row.name)
+                subscribed.add(row.name)
             if pull.to_pull.special_use is not None and not pull.to_pull.found_by_use and row.name != INBOX:
                 uses[pull.to_pull.special_use] = row.name
+        merge = SettingsMerge(self._store, self._account, context.records.source, overwrites=self._options.again)
+        merge.read_record(context.records.stored_heads)
+        await merge.merge_subscriptions(subscribed, self._report, is_answered=lambda name: name in answered)
         await context.importer.assign_special_uses(uses)
 
     async def _delete_mailboxes(self, vanished: Sequence[PullProgress], pulls: Sequence[MailboxPull]) -> None:

@@ -25,7 +25,9 @@ class PullOptions:
     renamed: Mapping[str, str] = attrs.Factory(dict)
     """Names of mailboxes here, by their names on the other server."""
     patterns: tuple[str, ...] = ()
-    strip: str = ""
+    excluded: tuple[str, ...] = ()
+    strip: str | None = None
+    """The prefix to remove from names; None: that of the user's namespace."""
     shared: bool = False
     """Whether to copy mailboxes outside the personal namespace too."""
     again: bool = False

@@ -16,7 +16,7 @@ import attrs
 from sora import aio
 from sora.core import flags
 from sora.core.errors import OverQuota
-from sora.mail.import_balance import REMOVED_HERE_TEXT, VIEW_TEXT
+from sora.mail.import_balance import OmissionReason
 from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name
 from sora.mail.storing.batches import raise_over_quota, split_batches
 from sora.mail.storing.importing import (
@@ -30,7 +30,7 @@ from sora.migration.mail_files.reading import examine_all
 from sora.migration.pull.names import MailboxToPull, decode_name, is_groupware_folder
 from sora.migration.pull.pull_context import PullContext
 from sora.migration.pull.pull_progress import PullProgress
-from sora.migration.pull.pulled_messages import PulledMessage, format_settable_flags
+from sora.migration.pull.pulled_messages import PulledMessage, format_settable_flags, make_identity
 from sora.migration.pull.refusals import is_exchange_notice
 from sora.migration.pull.remote import UIDS_PER_COMMAND, FetchedItems, RemoteListing
 from sora.migration.pull.remote_answers import RemoteMessageSummary
@@ -47,7 +47,9 @@ The other server continues to assign UIDs, and clients that know these must not 
 """
 _GMAIL_FOLDER_LIMITS: Final = (1_000, 2_000, 5_000, 10_000)
 """The numbers of messages to which users can limit their mailboxes in Gmail's settings for IMAP."""
-_GROUPWARE_TEXT: Final = "appointments, contacts or tasks, which Exchange does not send by IMAP"
+_NOTICE_TEXT: Final = (
+    "Exchange cannot send it by IMAP, and sends a notice in its place; --exclude leaves out a calendar"
+)
 
 
 class MailboxPull:
@@ -143,6 +145,17 @@ class MailboxPull:
         await context.records.write_progress(self.progress)
 
     # ------------------------------------------------------------ what the source has
+
+    async def mark_gone_messages(self) -> None:
+        """Find the messages that have left the mailbox there, if it has not had its turn."""
+        if (
+            self._listing is None
+            and (status := await self._open_remote()).uid_validity == self.progress.head.uid_validity
+        ):
+            self.progress.head.status = []
+            may_hide_mail, listing = await self._check_limits(status), await self._list_messages(status)
+            self.shows_all = not (listing.hidden_count or may_hide_mail)
+            self._update_record(listing)
 
     def has_shrunk(self) -> bool:
         """Tell whether messages have left the mailbox there between the beginning of the run and their turn."""
@@ -330,7 +343,7 @@ class MailboxPull:
         for (summary, raw), body in zip(
             batch, await self._run_in_thread(examine_all, [raw for _, raw in batch]), strict=True
         ):
-            identity = summary.gmail_id or int.from_bytes(body.hash[:12])
+            identity = summary.gmail_id or make_identity(body.hash)
             record = PulledMessage(0, format_settable_flags(summary.flags), identity=identity)
             if self._pass_over(summary.uid, raw, record):
                 continue
@@ -379,7 +392,7 @@ class MailboxPull:
         elif is_groupware_folder(self.place):
             self.progress.record_message(uid, attrs.evolve(record, identity=0))
         else:
-            self._failed[uid] = "Exchange cannot send it by IMAP, and sends a notice in its place"
+            self._failed[uid] = _NOTICE_TEXT
         return True
 
     def _record_copy(self, uid: int, record: PulledMessage, local_uid: int) -> None:
@@ -418,21 +431,25 @@ class MailboxPull:
         records = [message for uid, message in self.progress.messages.items() if uid in uids]
         here = await self._count_present(records)
         reasons = Counter(
-            REMOVED_HERE_TEXT if message.mailbox else VIEW_TEXT if message.is_second_view else _GROUPWARE_TEXT
+            OmissionReason.REMOVED_HERE
+            if message.mailbox
+            else OmissionReason.SECOND_VIEW
+            if message.is_second_view
+            else OmissionReason.GROUPWARE
             for message in records
         )
-        reasons.update({REMOVED_HERE_TEXT: -here, VIEW_TEXT: self._labelled_count})
+        reasons.update({OmissionReason.REMOVED_HERE: -here, OmissionReason.SECOND_VIEW: self._labelled_count})
         balance.messages.here += here
         for reason, count in reasons.items():
-            balance.leave_out(self.place, reason, messages=count, has_other_copy=reason == VIEW_TEXT)
+            balance.leave_out(self.place, reason, messages=count)
         if here or self.find_local_mailbox() is not None:
             balance.mailboxes.here += 1
         elif self.progress.head.mailbox:
-            balance.leave_out(self.place, REMOVED_HERE_TEXT, mailboxes=1)
+            balance.leave_out(self.place, OmissionReason.REMOVED_HERE, mailboxes=1)
         elif self.to_pull.is_view:
-            balance.leave_out(self.place, VIEW_TEXT, mailboxes=1, has_other_copy=True)
+            balance.leave_out(self.place, OmissionReason.SECOND_VIEW, mailboxes=1)
         elif self.progress.messages:
-            balance.leave_out(self.place, _GROUPWARE_TEXT, mailboxes=1)
+            balance.leave_out(self.place, OmissionReason.GROUPWARE, mailboxes=1)
 
     async def _count_present(self, records: Sequence[PulledMessage]) -> int:
         count, rows = 0, self._context.rows

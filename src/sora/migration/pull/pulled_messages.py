@@ -43,6 +43,11 @@ PulledMessages = dict[int, PulledMessage]
 """Copied messages by their UIDs on the other server."""
 
 
+def make_identity(body_hash: bytes) -> int:
+    """Return the `identity` of a message that is not Gmail's."""
+    return int.from_bytes(body_hash[:12])
+
+
 def format_settable_flags(names: Iterable[str]) -> str:
     """Return flags as sorted text, without those that clients cannot set."""
     return " ".join(sorted(name for name in names if name.lower() in flags.BITS or flags.is_keyword(name)))

@@ -76,6 +76,8 @@ class RemoteReader:
 
     def __init__(self, session: RemoteSession) -> None:
         self.session = session
+        self.personal_prefix = b""
+        """The prefix of the user's main namespace, after `list_mailboxes`."""
         self._probe_uids: list[int] = []
         """Messages of the mailbox that was listed last, which can show whether the server sends anything."""
 
@@ -93,6 +95,8 @@ class RemoteReader:
             with suppress(RemoteRefused):
                 mailboxes |= remote_answers.map_mailboxes(self._list_names(b'"*" RETURN (SPECIAL-USE)'))
         namespaces = self._list_namespaces()
+        personal = [namespace.prefix for namespace in namespaces if namespace.is_personal]
+        self.personal_prefix = personal[0] if personal and all(personal) else b""
         for namespace in namespaces:
             # The pattern * need not reach into every namespace.
             if namespace.prefix and not any(name.startswith(namespace.prefix) for name in mailboxes):
@@ -126,6 +130,24 @@ class RemoteReader:
         return frozenset(
             remote_answers.map_mailboxes(self.session.run_query(lambda client: check_answer(client.lsub('""', '"*"'))))
         )
+
+    def read_inbox_id(self) -> bytes:
+        """Return the response with the MAILBOXID of INBOX (RFC 8474); empty if the server has none."""
+        if "OBJECTID" in self.session.capabilities:
+            with suppress(RemoteRefused):
+                lines = self.session.run_query(lambda client: check_answer(client.status("INBOX", "(MAILBOXID)")))
+                return bytes(lines[-1] or b"")
+        return b""
+
+    def read_inbox_annotation(self, entry: str) -> bytes:
+        """Return the responses with an annotation of INBOX (RFC 5464)."""
+
+        def ask(client: imaplib.IMAP4) -> bytes:
+            check_answer(client.xatom("GETMETADATA", "INBOX", entry))
+            lines = filter(None, client.response("METADATA")[1])
+            return b" ".join(line if isinstance(line, bytes) else b" ".join(line) for line in lines)
+
+        return self.session.run_query(ask)
 
     def count_messages(self, mailbox: RemoteMailbox) -> int | None:
         """Return the number of messages that STATUS names, if it does."""

@@ -150,6 +150,7 @@ class RemoteSession:
         """In upper case; empty before the first sign-in."""
         self.message_limit = 0
         """The number of messages that one command may concern (RFC 9738); 0: no limit."""
+        self.is_exchange = False
         self.is_uid_only = False
         self.answer_count = 0
         """A command raises this for each message that it gets. While it grows, failures are not counted."""
@@ -184,6 +185,7 @@ class RemoteSession:
         return client
 
     def _negotiate(self, client: imaplib.IMAP4) -> None:
+        self.is_exchange = b"Microsoft Exchange" in client.welcome
         text = (check_answer(client.capability())[-1] or b"").decode("latin-1").upper()
         self.capabilities = frozenset(text.split())
         limit = re.search(r"\bMESSAGELIMIT=(\d{1,9})", text)
@@ -191,6 +193,7 @@ class RemoteSession:
         if "ID" in self.capabilities:
             # NetEase opens no mailbox for a client without a name.
             _send_optional(client, "ID", '("name" "sora")')
+            self.is_exchange |= "Microsoft.Exchange" in str(client.response("ID")[1])
         if self.message_limit and "UIDONLY" in self.capabilities:
             # Yahoo shows only the newest messages to other clients.
             _send_optional(client, "ENABLE", "UIDONLY")

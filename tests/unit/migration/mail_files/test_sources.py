@@ -14,7 +14,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.migration.import_root import LEVELS_MAX, open_root
-from sora.migration.mail_files.reading import FileMessage, MailFiles, UnreadableFilePart
+from sora.migration.mail_files.reading import FileMessage, MailFiles
 from sora.migration.mail_files.sources import ImportSources
 from sora.migration.safe_files import PathUnreadable
 from tests.support.long import long_test
@@ -51,8 +51,7 @@ class SourcesCase(SynchronousTestCase):
                     if isinstance(one, FileMessage):
                         self.assertEqual(one.content.raw, MESSAGE)
                         found.append(one.mailbox)
-                    else:
-                        assert isinstance(one, UnreadableFilePart)
+                    elif one.may_have_mail:
                         wrong.append(one.reason)
             self.assertEqual(sources.position, sources.size)
         return found, wrong
@@ -99,9 +98,19 @@ class MailboxTests(SourcesCase):
         self.write("Customers.mbox/mbox")
         self.assertEqual(self.read(self.folder / "Customers.mbox"), (["Customers"], []))
 
+    def test_content_decides_whether_a_file_is_mail(self) -> None:
+        for name in ("Node.js", "Backup.log", "Drafts/mbox", "Formats.sbd/mbox"):
+            self.write(name)
+        self.write("prefs.js", b"user_pref();")
+        self.write("._one.eml", b"\0\5\x16\7")
+        self.write("Damaged", b"rubbish\r\n" + MBOX)
+        found, wrong = self.read()
+        self.assertEqual((sorted(found), len(wrong)), (["Backup.log", "Drafts", "Formats/mbox", "Node.js"], 1))
+
     def test_import_reports_files_that_are_not_mail(self) -> None:
         photo = self.write("photo.jpg", b"\xff\xd8")
         self.write("mail.pst", b"!BDN")
+        self.write("wiped", bytes(100))
         found, wrong = self.read()
         self.assertEqual((found, len(wrong)), ([], 2))
         self.assertIn("Outlook for Windows", wrong[0])

@@ -35,6 +35,8 @@ class ImapService:
         self.capabilities = "ID NAMESPACE"
         self.namespaces = '(("" "/")) NIL NIL'
         self.separator = "/"
+        self.greeting = "ready"
+        self.unsubscribed: set[str] = set()
         self.attributes: dict[str, str] = {}
         self.flags: dict[int, str] = {}
         self.uid_validity = 7
@@ -57,7 +59,7 @@ class _ServiceSocket(io.RawIOBase):
 
     def __init__(self, service: ImapService) -> None:
         self._service = service
-        self._output = bytearray(b"* OK ready\r\n")
+        self._output = bytearray(f"* OK {service.greeting}\r\n".encode())
         self._input = b""
         self._selected: dict[int, bytes] = {}
         self._is_uid_only = False
@@ -105,7 +107,7 @@ class _ServiceSocket(io.RawIOBase):
             self._is_uid_only = True
             self._say("* ENABLED UIDONLY")
         elif verb in ("LIST", "LSUB"):
-            for name in service.mail:
+            for name in (name for name in service.mail if verb == "LIST" or name not in service.unsubscribed):
                 self._say(f'* {verb} ({service.attributes.get(name, "")}) "{service.separator}" "{name}"')
         elif verb == "STATUS":
             self._say(f"* STATUS x (MESSAGES {len(self._find_mail(rest))})")
