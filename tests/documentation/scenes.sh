@@ -553,6 +553,18 @@ END
     wait_for doveadm user carl@example.org
 }
 
+prepend_dovecot_settings() {
+    cat - /etc/dovecot/dovecot.conf > /srv/page/dovecot.conf
+    cp /srv/page/dovecot.conf /etc/dovecot/dovecot.conf
+}
+
+# Dovecot refuses Carl, but still lists him, and a later run does not follow it any longer.
+expect_moved_user() {
+    doveadm auth test carl@example.org "$PASSWORD" | grep 'auth failed' &&
+        doveadm flags add -u carl@example.org '\Flagged' mailbox INBOX &&
+        sora-admin migrate-dovecot --all | grep 'copied, 3 were copied earlier$'
+}
+
 # ---------------------------------------------------------------- several nodes
 
 start_second_node() {
