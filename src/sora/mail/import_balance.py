@@ -61,10 +61,11 @@ class ImportOmission:
     remedy: str = ""
     """The option or command that brings it; empty if there is none."""
 
-    def list_amounts(self) -> list[str]:
-        """Return the numbers that are not zero, each with the name of what it counts."""
+    def describe_briefly(self) -> str:
+        """Return the words for the verdict: the number that matters most, and the remedy or else the reason."""
         counts = {"messages": self.messages, "mailboxes": self.mailboxes, "filter scripts": self.scripts}
-        return [f"{count:,} {name}" for name, count in (counts | {"files": self.files}).items() if count]
+        amount = next((f"{count:,} {name}" for name, count in counts.items() if count), f"{self.files:,} files")
+        return f"{amount} left out ({f'{self.remedy} brings them' if self.remedy else self.reason})"
 
 
 @attrs.define
@@ -144,11 +145,7 @@ class ImportBalance:
         elif not self.is_complete:
             self.verdict = "Some mail may exist only at the source, because not everything could be checked."
         else:
-            exceptions = [
-                f"{one.list_amounts()[0]} left out ({f'{one.remedy} brings them' if one.remedy else one.reason})"
-                for one in self.omissions
-                if not one.has_other_copy
-            ]
+            exceptions = [omission.describe_briefly() for omission in self.omissions if not omission.has_other_copy]
             exceptions += ["any filter scripts"] * (self.scripts is None) + self.exceptions
             ending = f", except {' and '.join(exceptions)}" if exceptions else ""
             self.verdict = f"Nothing exists only at the source{ending}."

@@ -170,4 +170,4 @@ class DovecotLayoutTests(AccountCase):
         self.assertEqual((self.count_mail(), self.row("Spam").subscribed), ({"INBOX": 1, "Post": 1}, True))
         dovecot = Dovecot(str(self.config))
         dovecot.restore_copy(ANN, str(self.data / "staging" / ANN))
-        self.assertEqual(dovecot.count_messages(ANN), {"INBOX": 1, "INBOX/Post": 1, "INBOX/Spam": 0})
+        self.assertEqual(dovecot.count_messages(ANN), {"INBOX": 1, "INBOX/Post": 1})

@@ -100,7 +100,8 @@ def format_balance(balance: ImportBalance) -> list[str]:
         if balance.mailboxes.source or line.source
     ]
     for omission in balance.omissions:
-        amount = ", ".join(omission.list_amounts())
+        counts = {"messages": omission.messages, "mailboxes": omission.mailboxes, "filter scripts": omission.scripts}
+        amount = ", ".join(f"{count:,} {name}" for name, count in (*counts.items(), ("files", omission.files)) if count)
         lines.append(f"left out: {format_places(omission.places)} ({amount}): {omission.reason}")
     return [*lines, balance.verdict]
 

@@ -16,6 +16,7 @@ case "$*" in
 *"user ann@example.org") printf 'field\\tvalue\\nhome\\t{folder}\\nmail\\tmaildir:~/Maildir:LAYOUT=fs\\n' ;;
 *"user bob@example.org") printf 'field\\tvalue\\nhome\\t{folder}/bob\\nmail\\tmdbox:~/mdbox\\n' ;;
 *"user eve@example.org") printf 'field\\tvalue\\nhome\\t{folder}\\nmail\\tmaildir:~/Maildir:CONTROL=/x\\n' ;;
+*"config -n") ;;
 *backup*) ;;
 *) echo "userdb lookup: user doesn't exist" >&2; exit 67 ;;
 esac
@@ -31,6 +32,7 @@ case "$*" in
 *"mailbox path -u ann@example.org -t control INBOX") echo {inbox} ;;
 *"mailbox path -u ann@example.org -t control {prefix}x") echo {other} ;;
 *"mailbox path "*) echo ;;
+*"config -n") ;;
 *backup*) ;;
 *) exit 64 ;;
 esac
@@ -109,6 +111,11 @@ class DovecotTests(DoveadmCase):
         told = "mailbox\\\\tmessages\\\\tvsize\\\\nWork\\\\t1\\\\t36\\\\nINBOX\\\\t2\\\\t72\\\\n"
         self.install(DOVEADM.replace(" in\n", f' in\n*"-f tab mailbox status"*) printf "{told}" ;;\n', 1))
         self.assertEqual(Dovecot("x").count_mail("ann@example.org"), (2, 3, 108))
+
+    def test_dsync_is_run_again_if_it_asks_for_that(self) -> None:
+        self.install(DOVEADM.replace("*backup*)", "*backup*) [ $(grep -c backup {folder}/asked) = 2 ] || exit 2"))
+        Dovecot("x").restore_copy("ann@example.org", "/copy")
+        self.assertRaises(PathUnreadable, Dovecot("x").restore_copy, "ann@example.org", "/copy")
 
     def test_dovecot_migration_follows_no_symlinks_out_of_the_home_directory(self) -> None:
         (self.folder / "sieve").symlink_to("/etc")
