@@ -197,7 +197,7 @@ class AliasDomainsContract(DomainsCase):
         await self.expect_refusal(self.domains.add_alias_domain("alias.example", B), f"is an alias of {A}")
 
     async def test_forward_to_an_alias_domain_of_another_organisation_keeps_the_written_address(self) -> None:
-        await self.domains.make_customer(A)
+        await self.domains.set_owner(A, is_customer=True)
         await self.domains.add_alias_domain("alias.example", A)
         await self.accounts.add_alias(self.ids[BOB_A], f"payroll@{A}")
         bob = (await self.accounts.find_recipients([BOB_A]))[BOB_A]

@@ -61,6 +61,7 @@ NOT_STEPS = {
     "concerns a domain as a whole; the model has one domain, without mailboxes or a quota of its own": (
         "accounts purge-domain; cells close; cells open; shared create; shared delete; DELETE /domains/{domain}; "
         "organisations create; POST /organisations; organisations set; PATCH /organisations/{domain}; "
+        "organisations set-default; PUT /default-owner; "
         "POST /domains/{domain}/mailboxes; PATCH /domains/{domain}/quota; DELETE /domains/{domain}/quota"
     ),
     "passes an account or a group to or from the directory; in the model each keeps its origin": (

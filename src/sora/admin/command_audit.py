@@ -1,7 +1,7 @@
 """Records the commands of `sora-admin` in the audit log: who ran which, with which values, and how it ended.
 
 A record is written before its command changes anything, and gets its outcome afterwards. `audit_rules` has the
-declarations that decide what it contains.
+declarations that decide what it contains. `administration/runner.py` adds the operations that the command calls.
 """
 
 import os
@@ -46,6 +46,7 @@ class CommandRecord:
 
     write_outcome: Callable[[int], Awaitable[None]] | None = None
     """Completes the record; None unless one waits for its outcome."""
+    event_id: int | None = None
     has_password: bool = False
     """Whether a new password was read, in whichever way."""
     has_changed: bool = False
@@ -115,6 +116,7 @@ def describe_command() -> dict[str, Any] | None:
         "who": find_caller(),
         "protocol": "admin",
         "email": (named if isinstance(named, str) else named[0]).lower(),
+        "domain": values["domain"] if isinstance(values.get("domain"), str) else "",
         "detail": " ".join([*words, *sorted(private_names)]),
     }
 
@@ -140,7 +142,8 @@ def describe_origin() -> "CallingCommand | None":
         return None
     return {
         "who": fields["who"],
-        "action": None if get_command_record().write_outcome is None else fields["action"],
+        "action": fields["action"],
+        "event_id": get_command_record().event_id,
         "has_account": bool(fields["email"]),
         "parameters": [word.partition("=")[0] for word in fields["detail"].split(" ")],
     }
@@ -159,6 +162,7 @@ async def begin_record(store: "MailStore", clock: "IReactorTime") -> None:
         writing = store.audit_trail.end_event(event_id, status)
         await aio.timeout(writing, OUTCOME_TIMEOUT, clock, lambda: Temporary("the database does not answer"))
 
+    get_command_record().event_id = event_id
     get_command_record().write_outcome = write_outcome
 
 
@@ -172,7 +176,7 @@ async def record_outcome() -> AsyncIterator[CommandRecord]:
         failure = error
         raise
     finally:
-        write_outcome, record.write_outcome = record.write_outcome, None
+        write_outcome, record.write_outcome, record.event_id = record.write_outcome, None, None
         if write_outcome is not None:
             try:
                 await write_outcome(int(record.find_status(failure)))

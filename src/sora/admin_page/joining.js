@@ -109,7 +109,7 @@ class Joining {
   }
 }
 
-/** Add a domain. It gets neither a state nor limits, which would make it a customer's. `onCreated` gets its first address. */
+/** Add a domain. It gets no state, which would make it a customer. `onCreated` gets its first address. */
 export function openNewDomain(onCreated) {
   const joining = new Joining(onCreated);
   openSteps({

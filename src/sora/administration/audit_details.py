@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime
 from enum import Enum
 from typing import Any, Final
+from urllib.parse import unquote
 
 import attrs
 
@@ -43,6 +44,27 @@ def describe_values(command: type, values: Mapping[str, Any], *, is_refused: boo
         else:
             words.append(name)
     return " ".join(words)
+
+
+def select_recorded_values(command: type, values: Mapping[str, Any], *, is_refused: bool) -> dict[str, Any]:
+    """Do as `describe_values`, but return JSON values by name. Those that must not be recorded are None."""
+    listed_max = REFUSED_LIST_MAX if is_refused else sys.maxsize
+    return {
+        name: None if parameter.kind.audit in (None, AuditRule.NAME_ONLY) else _convert_value(values[name], listed_max)
+        for name, (parameter, default) in find_values(command).items()
+        if name in values and values[name] != default
+    }
+
+
+def _convert_value(value: Any, listed_max: int) -> Any:
+    if isinstance(value, tuple | list):
+        others = [f"+{len(value) - listed_max}"] if len(value) > listed_max else []
+        return [*(_convert_value(member, listed_max) for member in value[:listed_max]), *others]
+    if value is None or isinstance(value, int):
+        return value
+    if attrs.has(type(value)):
+        return select_recorded_values(type(value), read_values(value), is_refused=False)
+    return remove_url_credentials(value) if isinstance(value, str) else unquote(_format_member(value))
 
 
 def format_recorded_value(value: Any, listed_max: int = sys.maxsize) -> str:

@@ -4,6 +4,7 @@ import time
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import cached_property
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 import attrs
@@ -227,10 +228,12 @@ class AdministrationCaller:
 
     A new password, a filter or a look at the mail would give the caller their rights.
     """
-    linked_domains: tuple[str, ...] = attrs.field(default=(), kw_only=True)
-    """The domains of the organisation, if the caller administers all of them (`organisations.admit_customer`)."""
-    organisation_domains: tuple[str, ...] = attrs.field(default=(), kw_only=True)
-    """All domains of the organisation, also those that the caller does not administer."""
+    owner_domains: tuple[str, ...] = attrs.field(default=(), kw_only=True)
+    """The caller's domains with the same owner as that of the key (`organisations.admit_administrator`)."""
+    alias_domains: tuple[str, ...] = attrs.field(default=(), kw_only=True)
+    """The aliases of these domains."""
+    placed_mail: list[tuple[ApiServices, str, HTTPStatus]] = attrs.field(factory=list, kw_only=True, eq=False)
+    """For the audit log: the cell, the account and the outcome of each message that the call has placed."""
     notices: set[str] = attrs.field(factory=set, kw_only=True, eq=False)
     """Sentences that the caller must see beside the answer of a successful operation."""
 
@@ -242,7 +245,7 @@ class AdministrationCaller:
     @property
     def visible_domains(self) -> tuple[str, ...]:
         """The domains to which this call is limited; none for the provider."""
-        return () if self.key.domain is None else self.linked_domains or (self.key.domain,)
+        return () if self.key.domain is None else self.owner_domains or (self.key.domain,)
 
     @property
     def domains(self) -> tuple[str, ...] | None:
@@ -349,7 +352,7 @@ class AdministrationCaller:
 
     def may_follow(self, address: str) -> bool:
         """Tell whether a forward that the caller sets may follow the account with an address to its later names."""
-        return self.domains is None or address.rpartition("@")[2] in (*self.domains, *self.organisation_domains)
+        return self.may_see(address) or address.rpartition("@")[2] in self.alias_domains
 
     def may_open(self, account: "AccountId", address: str) -> bool:
         """Tell whether the caller may change the account with a primary address, and see more than its summary."""

@@ -12,7 +12,8 @@ from sora.rest.value_kinds import ValueRole
 async def route_caller(caller: AdministrationCaller, operation: Operation[Any], command: Any) -> AdministrationCaller:
     """Return the caller with the services of the cell that a command concerns. Raises temporary errors."""
     # Reading and removing need no account for a person who has none yet.
-    caller = attrs.evolve(caller, provides_accounts=operation.changes and operation.method != "DELETE", notices=set())
+    provides_accounts = operation.changes and operation.method != "DELETE"
+    caller = attrs.evolve(caller, provides_accounts=provides_accounts, notices=set(), placed_mail=[])
     if caller.is_provider and (claimed := list_texts(command, ValueRole.CLAIMS_DOMAIN)):
         from sora.administration.organisations import end_former_owners
 

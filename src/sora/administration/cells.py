@@ -94,6 +94,25 @@ async def list_domain_services(caller: AdministrationCaller, domain: str | None)
     return [caller.services] if cells is None else await cells.list_services(domain)
 
 
+async def list_visible_services(caller: AdministrationCaller) -> list[ApiServices]:
+    """Return the services of the cells with the domains that the caller sees. Raises temporary errors."""
+    domains: Sequence[str | None] = caller.visible_domains or [None]
+    return list({id(one): one for domain in domains for one in await list_domain_services(caller, domain)}.values())
+
+
+async def ask_reachable_cells(
+    caller: AdministrationCaller, ask: Callable[[ApiServices], Awaitable[list[T]]], what: str
+) -> list[T]:
+    """Join the rows of all cells. While a cell is away, return those of the caller's own, with a notice."""
+    rows = await ask(caller.services)
+    try:
+        others = [one for one in await list_domain_services(caller, None) if one.store is not caller.services.store]
+        return rows + [row for services in others for row in await ask(services)]
+    except Temporary:
+        caller.notices.add(f"a cell does not answer, so the {what} of other cells are left out")
+        return rows
+
+
 async def _ask_cells(
     caller: AdministrationCaller, domain: str | None, ask: "Callable[[AccountStore], Awaitable[T]]"
 ) -> list[T]:
@@ -153,12 +172,8 @@ async def list_all_domains(caller: AdministrationCaller, *, after: str, limit: i
 
 async def list_all_keys(caller: AdministrationCaller) -> "list[ApiKeyRow]":
     """Return the API keys of all cells by name. While a cell is away, return those of the own one, with a notice."""
-    try:
-        stores = [services.store for services in await list_domain_services(caller, None)]
-        return sorted([key for store in stores for key in await store.api_keys.list_keys()], key=lambda key: key.name)
-    except Temporary:
-        caller.notices.add("a cell does not answer, so the API keys of other cells are left out")
-        return await caller.services.store.api_keys.list_keys()
+    keys = await ask_reachable_cells(caller, lambda services: services.store.api_keys.list_keys(), "API keys")
+    return sorted(keys, key=lambda key: key.name)
 
 
 async def count_all_accounts(caller: AdministrationCaller, domain: str) -> int:

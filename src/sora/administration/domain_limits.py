@@ -11,7 +11,8 @@ import attrs
 
 from sora.administration.account_status import refuse_locked_account
 from sora.administration.caller import AdministrationCaller
-from sora.administration.organisations import admit_customer
+from sora.administration.cells import list_visible_services
+from sora.administration.organisations import admit_administrator
 from sora.core.errors import AccountExists, NoSuchAccount, NotPermitted
 from sora.core.ids import AccountId
 from sora.rest.operation import Operation, list_texts
@@ -25,7 +26,7 @@ async def admit_call(caller: AdministrationCaller, operation: Operation[Any], co
     """
     if caller.key.domain is None:
         return caller
-    caller = await admit_customer(caller, caller.key.domain)
+    caller = await admit_administrator(caller, caller.key.domain)
     for name in list_texts(command, ValueRole.DOMAIN, ValueRole.IN_DOMAIN):
         if not caller.may_see(name):
             raise NotPermitted(f"the key is for {caller.key.domain} only, and {name} is in another domain")
@@ -56,9 +57,9 @@ async def admit_call(caller: AdministrationCaller, operation: Operation[Any], co
 
 async def _find_superiors(caller: AdministrationCaller, *, in_all_cells: bool) -> dict[AccountId, str]:
     """Return the administrators among the accounts of the caller's domain who have rights that the caller lacks."""
-    cells, own = caller.services.cells, set(caller.domains or ())
+    own = set(caller.domains or ())
     superiors = {}
-    for services in await cells.list_services(caller.key.domain) if cells and in_all_cells else [caller.services]:
+    for services in await list_visible_services(caller) if in_all_cells else [caller.services]:
         administrators = services.store.administrators
         rows = [row for domain in caller.visible_domains for row in await administrators.list_administrators(domain)]
         for row in rows:

@@ -120,6 +120,17 @@ async def remove_domain(caller: AdministrationCaller, domain: str) -> tuple[str,
     return tuple(dict.fromkeys(removed))
 
 
+async def release_members(caller: AdministrationCaller, domain: str) -> list[str]:
+    """Turn the people of a removed domain into addresses in the forwards of all cells, and return these forwards."""
+    changed = []
+    for services in await list_domain_services(caller, None):
+        store = services.store
+        # Somebody in another cell may have changed domain since this cell has stored the address.
+        located = await store.accounts.locate_accounts(await store.domains.list_member_ids(domain))
+        changed += await store.domains.release_members(domain, [id for id in located if not located[id].is_deleted])
+    return changed
+
+
 async def _find_restorable_account(store: "MailStore", domain: str) -> str | None:
     """Return a deleted account with an address in a domain, whose next owner could restore it."""
     after, end = "", f"@{domain}"

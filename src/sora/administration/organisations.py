@@ -1,6 +1,6 @@
 """The terms of an organisation, what they allow its administrators, and the change of a domain's owner."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Any, Final
 
@@ -15,63 +15,35 @@ from sora.administration.domains import (
     is_known_domain,
     remove_domain,
 )
+from sora.administration.owners import declare_owner, format_names, read_owners
 from sora.core.errors import AccountExists, Impossible, NoSuchAccount, NotPermitted
 from sora.core.organisation_states import OrganisationState, describe_lock, describe_owner_choice
 from sora.storage.interfaces.domains import OrganisationRow
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
 
-_NAMED_FORWARDS_MAX: Final = 10
 _SPREAD_REFUSAL: Final = "only a domain that is wholly in one cell can have terms"
 
 
-async def admit_customer(caller: AdministrationCaller, domain: str) -> AdministrationCaller:
+async def admit_administrator(caller: AdministrationCaller, domain: str) -> AdministrationCaller:
     """Return the administrator of a domain with all domains that the call may reach. Raises `NotPermitted`."""
     organisation = await find_organisation(caller, domain)
     if organisation is None or domain not in organisation.domains:
         return caller
     if not organisation.state.rules.signs_in:
         raise NotPermitted(describe_lock(domain, organisation.contact))
-    if not organisation.is_customer and set(caller.domains or ()).issubset(organisation.domains):
-        # Another cell has the key or the administrator, from before the domain had a home.
-        await make_customer(caller, [domain])
-    caller = attrs.evolve(caller, organisation_domains=organisation.all_domains)
-    if set(organisation.domains).issubset(caller.domains or ()):
-        return attrs.evolve(caller, linked_domains=organisation.domains)
-    return caller
-
-
-async def _find_sole_organisation(caller: AdministrationCaller, domains: Sequence[str]) -> OrganisationRow | None:
-    organisation = await find_organisation(caller, domains[0]) if domains else None
-    return organisation if organisation is not None and set(domains).issubset(organisation.all_domains) else None
-
-
-async def warn_of_new_customer(caller: AdministrationCaller, domains: Sequence[str]) -> None:
-    """Name the forwards that lose members if some domains get terms, a key or an administrator of their own."""
-    organisation = await _find_sole_organisation(caller, domains)
-    if organisation is None or organisation.is_customer:
-        return
-    domain = organisation.domains[0]
-    if forwards := await (await find_home_domains(caller, domain)).list_crossing_forwards(domain, _NAMED_FORWARDS_MAX):
-        caller.notices.add(
-            f"{domain} is a customer now, so {', '.join(forwards)} know members of other owners only by address. "
-            "If the domains have one owner, link them, and follow `sora-admin doctor forwards`"
-        )
-
-
-async def make_customer(caller: AdministrationCaller, domains: Sequence[str]) -> None:
-    """Tell the cells of some domains that these have got a key or an administrator, which any cell may store."""
-    if await _find_sole_organisation(caller, domains) is not None:
-        for services in await list_domain_services(caller, domains[0]):
-            await services.store.domains.make_customer(domains[0])
+    visible = set(caller.domains or ()).intersection(organisation.domains)
+    if not organisation.is_customer and (others := set(caller.domains or ()) - visible):
+        owners = await read_owners(caller, others)
+        visible |= {name for name, owner in owners.items() if owner.customer is None and owner.state.rules.signs_in}
+    aliases = await caller.services.store.domains.read_alias_domains()
+    own_aliases = tuple(alias for alias, main in aliases.items() if main in visible)
+    return attrs.evolve(caller, owner_domains=tuple(sorted(visible)), alias_domains=own_aliases)
 
 
 async def create_customer(caller: AdministrationCaller, domain: str, terms: Mapping[str, Any]) -> None:
     """Give a free domain to a new customer. Raises `AccountExists` if it is taken."""
     taken = AccountExists(f"{domain} is taken: `sora-admin organisations show {domain}` shows its owner")
     if await is_known_domain(caller, domain):
-        raise taken
-    organisation = await find_organisation(caller, domain)
-    if organisation is not None and organisation.is_customer:
         raise taken
     for services in await list_domain_services(caller, None):
         if await services.store.domains.is_administered(domain):
@@ -82,9 +54,12 @@ async def create_customer(caller: AdministrationCaller, domain: str, terms: Mapp
 
 
 async def change_terms(
-    caller: AdministrationCaller, domain: str, terms: Mapping[str, Any], *, same_owner: bool
+    caller: AdministrationCaller, domain: str, terms: Mapping[str, Any], *, same_owner: bool, is_customer: bool | None
 ) -> None:
-    """Change the terms of a domain's organisation. `same_owner`: an abandoned one goes on. Raises `Impossible`."""
+    """Change the terms and the owner of a domain's organisation. Raises `Impossible`.
+
+    `same_owner`: an abandoned one goes on.
+    """
     storage = caller.services.storage
     state = terms.get("state", OrganisationState.ACTIVE)
     directory = storage.user_directory
@@ -96,37 +71,51 @@ async def change_terms(
         raise Impossible(f"you could no longer sign in as {caller.key.name}: use `sora-admin` or an API key for this")
     if not state.rules.is_served and directory is not None and domains.intersection(directory.section.domains):
         raise Impossible(f"{domain} is served while it is in directory.domains, so it cannot be {state.value}")
-    if organisation is not None and not state.rules.is_served and state is not organisation.state:
-        _refuse_further_domain(organisation, domain, state)
-    if terms:
+    if organisation is not None and "state" in terms and state is not organisation.state:
+        await _check_named_domain(caller, organisation, domain, state)
+    if terms and not await _has_only_aliases_elsewhere(caller, domain):
         caller = await enter_common_cell(caller, [domain], _SPREAD_REFUSAL)
-        await warn_of_new_customer(caller, [domain])
     if organisation is not None and same_owner:
         await caller.services.store.domains.keep_owner(organisation.permanent_id)
-    elif state.rules.signs_in:
-        await end_former_owners(caller, [domain])
+    elif state.rules.signs_in and (terms or is_customer is None):
+        await end_former_owners(caller, [domain], is_ordered="state" in terms)
     await caller.services.store.domains.set_terms(domain, terms)
+    if is_customer is not None:
+        await declare_owner(caller, domain, is_customer=is_customer)
     if organisation is None and state.rules.is_served:
         # The same call unlocks a customer, so the name may be mistyped.
         caller.notices.add(f"{domain} was unknown, and is a new organisation now")
 
 
-def _refuse_further_domain(organisation: OrganisationRow, domain: str, state: OrganisationState) -> None:
-    """Raise `Impossible` if a state that stops all mail of an organisation may be meant for one of its names."""
-    further = {*organisation.alias_domains, *organisation.prepared_domains}
-    if domain in further and (others := [name for name in organisation.domains if name not in further]):
+async def _has_only_aliases_elsewhere(caller: AdministrationCaller, domain: str) -> bool:
+    """Tell whether other cells have addresses of a domain, but no account that its terms would miss."""
+    others = [one.store for one in await list_domain_services(caller, domain) if one.store is not caller.services.store]
+    is_home = await find_home_domains(caller, domain) is caller.services.store.domains
+    return is_home and bool(others) and not any([await store.accounts.count_accounts(domain) for store in others])
+
+
+async def _check_named_domain(
+    caller: AdministrationCaller, organisation: OrganisationRow, domain: str, state: OrganisationState
+) -> None:
+    """Raise `Impossible` if a new state of a whole organisation may be meant for one of its further domains."""
+    if state.rules.is_served and domain not in organisation.prepared_domains:
+        return
+    oldest = await (await find_home_domains(caller, domain)).find_oldest_domain(domain)
+    if oldest not in (None, domain):
         command = "remove-alias" if domain in organisation.alias_domains else "unlink"
-        raise Impossible(
-            f"the whole organisation would be {state.value}. If you mean that, name {others[0]}; "
-            f"to give up only {domain}, run `sora-admin domains {command} {domain}`"
-        )
+        advice = f"to give up only {domain}, run `sora-admin domains {command} {domain}`"
+        if state is OrganisationState.ACTIVE:
+            advice = f"{domain} is only prepared, and can be activated after that"
+        raise Impossible(f"the whole organisation would be {state.value}. If you mean that, name {oldest}; {advice}")
+    if len(organisation.domains) > 1:
+        caller.notices.add(f"all linked domains are {state.value} now: {format_names(organisation.domains)}")
 
 
-async def end_former_owners(caller: AdministrationCaller, names: Iterable[str]) -> None:
+async def end_former_owners(caller: AdministrationCaller, names: Iterable[str], *, is_ordered: bool = False) -> None:
     """End the abandoned organisations of some domains or addresses, which the provider is about to use again.
 
     Raises `Impossible` if that would also remove shared mailboxes or other domains, or activate a prepared domain,
-    or if it is unknown whether there was a former owner.
+    or if it is unknown whether there was a former owner. `is_ordered`: the caller declares the next owner itself.
     """
     for domain in sorted({name.rpartition("@")[2] for name in names}):
         organisation = await find_organisation(caller, domain)
@@ -145,6 +134,9 @@ async def end_former_owners(caller: AdministrationCaller, names: Iterable[str]) 
                 f"all accounts of {domain} are purged, but their owner {reason}. {describe_owner_choice(domain)}"
             )
         removed = ", ".join(("its quota, rules and terms", *await remove_domain(caller, domain)))
+        if not is_ordered:
+            home = await find_home_domains(caller, domain)
+            await home.set_owner(domain, is_customer=organisation.is_customer, declares=False)
         caller.notices.add(f"{domain} had no accounts left, and begins anew without {removed}")
 
 

@@ -1,7 +1,7 @@
 """Runs and records the calls of operations, for the HTTP API, the admin page and the command line.
 
-Each call that would change something leaves a record, whether it succeeds, is refused or fails. The record of a command
-stands for the operations that name this command in `also_recorded_as`; all others get a record of their own.
+Each call that would change something or show mail leaves a record, whether it succeeds, is refused or fails. An
+operation that names its command in `also_recorded_as` is added to that command's record; all others get their own.
 """
 
 from collections.abc import Callable, Mapping
@@ -11,7 +11,7 @@ from typing import Any
 
 import attrs
 
-from sora.administration.audit_details import describe_values, list_recorded_names
+from sora.administration.audit_details import describe_values, list_recorded_names, select_recorded_values
 from sora.administration.caller import AdministrationCaller, ApiServices
 from sora.administration.cell_routing import route_caller
 from sora.administration.domain_limits import admit_call
@@ -21,7 +21,7 @@ from sora.rest.operation import Operation, OperationReply, ValuePlace, find_sing
 from sora.rest.problem import RequestProblem, find_error_status
 from sora.rest.value_kinds import ValueRole
 from sora.storage.interfaces.api_keys import ApiCall, ApiKeyAccess
-from sora.storage.interfaces.audit_trail import AuditEvent
+from sora.storage.interfaces.audit_trail import AuditEvent, RecordedOperation
 
 CallOrigin = ApiCall | CallingCommand | None
 """An HTTP request, or a command of `sora-admin`. None: a dry run of a command, which is not recorded."""
@@ -78,9 +78,14 @@ async def run_call(call: PreparedCall) -> CallResult:
         caller = await admit_call(caller, operation, call.command)
         value = await operation.handler(caller, call.command)
     except Exception as error:
-        _record_call(call, services, find_error_status(error))
+        await _record_call(call, services, find_error_status(error))
         raise
-    _record_call(call, services, value.status if isinstance(value, OperationReply) else operation.status)
+    await _record_call(call, services, value.status if isinstance(value, OperationReply) else operation.status)
+    if isinstance(call.origin, ApiCall):
+        for cell, address, status in caller.placed_mail:
+            values = {"mailbox": call.values["mailbox"]}
+            event = _make_event(call.caller, call.origin, operation.action, operation.command, values, status)
+            cell.store.audit_trail.record_event(attrs.evolve(event, email=address))
     return CallResult(value, sorted(caller.notices))
 
 
@@ -94,9 +99,11 @@ async def _find_account_cell(call: PreparedCall) -> ApiServices:
     return services
 
 
-def _record_call(call: PreparedCall, services: ApiServices, status: HTTPStatus) -> None:
+async def _record_call(call: PreparedCall, services: ApiServices, status: HTTPStatus) -> None:
     operation, origin = call.operation, call.origin
-    if origin is None or not (operation.changes and operation.audited and services.has_database):
+    if origin is None or not (operation.changes or operation.reads_mail):
+        return
+    if not (operation.audited and services.has_database):
         return
     trail = services.store.audit_trail
     event = _make_event(call.caller, origin, operation.action, operation.command, call.values, status)
@@ -106,20 +113,32 @@ def _record_call(call: PreparedCall, services: ApiServices, status: HTTPStatus) 
             # The admin page recognises the records of one call by their time.
             trail.record_event(attrs.evolve(effect, at=event.at))
     is_other_cell = services.store is not call.caller.services.store
-    if isinstance(origin, ApiCall) or is_other_cell or not _is_in_command_record(operation, event, origin):
-        trail.record_event(event)
+    event_id = None if isinstance(origin, ApiCall) or is_other_cell else _find_command_record(operation, event, origin)
+    if event_id is not None:
+        with suppress(SoraError):
+            await trail.add_operations(event_id, event)
+            return
+    trail.record_event(event)
 
 
 def _is_refusal(status: HTTPStatus) -> bool:
     return HTTPStatus.BAD_REQUEST <= status < HTTPStatus.INTERNAL_SERVER_ERROR
 
 
-def _is_in_command_record(operation: Operation[Any], event: AuditEvent, command: CallingCommand) -> bool:
-    """Tell whether searches for an operation and for its account find the record of the command that calls it."""
-    return (command["has_account"] or not event.email) and any(
+def _find_command_record(operation: Operation[Any], event: AuditEvent, command: CallingCommand) -> int | None:
+    """Return the record of the calling command, if searches for the operation and for its account find it."""
+    is_found = (command["has_account"] or not event.email) and any(
         action == command["action"] and (not parameter or parameter in command["parameters"])
         for action, parameter in list_recorded_names(operation)
     )
+    return command["event_id"] if is_found else None
+
+
+def _find_domain(caller: AdministrationCaller, command: type, values: Mapping[str, Any]) -> str:
+    """Return the domain that a call is about. An attempt on a foreign one belongs in the caller's own log."""
+    named = find_single_text(command, values, ValueRole.ACCOUNT, ValueRole.GROUP, ValueRole.DOMAIN) or ""
+    domain = named.rpartition("@")[2]
+    return domain if caller.key.domain is None or domain in (caller.domains or ()) else caller.key.domain
 
 
 def _make_event(
@@ -143,6 +162,7 @@ def _make_event(
     else:
         who, protocol, request = origin["who"], "admin", ""
     words = describe_values(command, listed, is_refused=_is_refusal(status))
+    recorded = select_recorded_values(command, values, is_refused=_is_refusal(status))
     return AuditEvent(
         at=caller.current_time,
         action=action,
@@ -153,4 +173,8 @@ def _make_event(
         mailbox=str(mailbox or ""),
         detail=": ".join(filter(None, (request, words))),
         status=int(status),
+        operations=[RecordedOperation(action.replace(" ", "_"), recorded, int(status))],
+        domain=_find_domain(caller, command, values),
+        # An administrator of everything may be one of the domain's people.
+        is_by_owner=None if caller.is_provider and caller.person is not None else not caller.is_provider,
     )

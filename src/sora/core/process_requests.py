@@ -148,7 +148,8 @@ class CallingCommand(TypedDict):
     """The command that calls an operation, with what its entry in the audit trail has."""
 
     who: str
-    action: str | None
+    action: str
+    event_id: int | None
     """None: the command has no entry."""
     has_account: bool
     parameters: list[str]

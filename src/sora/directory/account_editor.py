@@ -20,6 +20,7 @@ from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.interfaces.accounts import AccountChangeScope, AccountRow, AccountStatus
 from sora.storage.interfaces.audit_trail import AuditEvent
 from sora.storage.interfaces.directory_links import AppliedValues, CellLinks, DirectoryLinkStore, LinkedAccount
+from sora.storage.interfaces.domains import describe_foreign_alias
 from sora.storage.interfaces.mail_store import MailStore
 
 
@@ -84,6 +85,7 @@ class LinkedAccountEditor:
             try:
                 await assign_addresses(store.accounts, [address], partial(store.accounts.add_alias, account, address))
                 present.add(address)
+                await self._log_foreign_alias(link, address)
             except (AccountExists, Impossible) as error:
                 problems.append(f"{person.label}: {error}")
         primary = choose_primary(link, person)
@@ -113,6 +115,11 @@ class LinkedAccountEditor:
         else:
             await self._links.save_link(account, person.id, wanted)
         return problems
+
+    async def _log_foreign_alias(self, link: LinkedAccount, alias: str) -> None:
+        domains = {link.domain, alias.rpartition("@")[2]}
+        if len(domains) > 1 and len({*(await self._store.domains.read_owners(domains)).values()}) > 1:
+            self._log_change(link.address, describe_foreign_alias(alias, link.address))
 
     async def _activate_account(self, link: LinkedAccount, address: str) -> None:
         if not link.applied.suspended_at:

@@ -96,7 +96,7 @@ def _list_data_steps(configuration: Configuration, former: "FormerDatabase") -> 
     if former.crossing_lists:
         yield (
             f"{', '.join(former.crossing_lists)} will know their members in other domains only by address, because one "
-            "side has its own key or administrator: if these are one firm, link the domains, and follow `doctor`"
+            "side has its own key or administrator: if these are one firm, link the domains first"
         )
     if former.has_customers:
         yield "a customer's domain now loses its keys and quota if you purge its last account and then create another"

@@ -99,7 +99,9 @@ class HandOverReceiver(BackgroundWorker):
         suffix = f"@{owner.rpartition('@')[2]}"
         if not all(one.address.endswith(suffix) for one in absent):
             present, _ = await locate_members(self._accounts, forward)
-            for domain in {one.address.rpartition("@")[2] for one in present.targets if one.is_account}:
-                if (placement := await self._cells.find_placement(domain)) is not None and placement.is_customer:
-                    await self._domains.make_customer(domain)
+            domains = {one.address.rpartition("@")[2] for one in present.targets if one.is_account}
+            for domain, known in (await self._domains.read_owners(domains)).items():
+                placement = await self._cells.find_placement(domain)
+                if placement and placement.home != self._cells.own and placement.is_customer != bool(known.customer):
+                    await self._domains.set_owner(domain, is_customer=placement.is_customer, declares=False)
             await self._accounts.release_foreign_members(owner, forward, [one.address for one in present.targets])

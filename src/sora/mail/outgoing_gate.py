@@ -35,7 +35,7 @@ from sora.mime.originators import (
 )
 from sora.mime.resending import rename_recipient_fields, replace_author
 from sora.storage.interfaces.accounts import AddressLookup, RecipientRow, SenderLookup
-from sora.storage.interfaces.audit_trail import AuditEvent, AuditEventWriter
+from sora.storage.interfaces.audit_trail import AuditEvent, AuditEventWriter, RecordedOperation
 from sora.storage.interfaces.carrier import OutgoingLetter
 from sora.storage.interfaces.outbox import (
     REPORT_SENDER_PATTERN,
@@ -71,14 +71,25 @@ async def check_own_addresses(
     Raises the store's errors.
     """
     sendable = await find_sendable_addresses(accounts, account, addresses)
-    return _require_sendable(addresses, sendable)
+    return await _require_sendable(accounts, account, addresses, sendable)
 
 
-def _require_sendable(
-    addresses: Collection[str], sendable: Mapping[str, DelegatedSender | None]
+async def _refuse_unserved_senders(accounts: AddressLookup, account: AccountId, addresses: Collection[str]) -> None:
+    """Raise `NotPermitted` for an address of an active account in a domain that is not served."""
+    for address, row in (await accounts.find_recipients(sorted(map(_normalize_address, addresses)))).items():
+        if row.account == account and row.state.rules.sends_mail and not row.is_served:
+            raise NotPermitted(f"mail cannot be sent from {address} until the provider activates its domain")
+
+
+async def _require_sendable(
+    accounts: AddressLookup,
+    account: AccountId,
+    addresses: Collection[str],
+    sendable: Mapping[str, DelegatedSender | None],
 ) -> dict[str, DelegatedSender]:
     """Raise `NotPermitted` unless all addresses are in `sendable`; return its entries for other accounts."""
     if foreign := set(addresses) - sendable.keys():
+        await _refuse_unserved_senders(accounts, account, foreign)
         raise NotPermitted(f"{min(foreign)[:300]} is not an address of this account")
     return _select_delegated(sendable)
 
@@ -224,7 +235,7 @@ class OutgoingGate:
         origins = _list_origins(originators, sender)
         sendable = await find_sendable_addresses(self._accounts, user.account, origins, permanent_id=user.permanent_id)
         own = {originators.last_sender, sender} - {""}
-        delegated = _require_sendable(own, sendable)
+        delegated = await _require_sendable(self._accounts, user.account, own, sendable)
         if foreign := origins - sendable.keys():
             own_domains = [self._hostname, *(parse_recipient(address).domain for address in own)]
             await check_passing_on(self._accounts, foreign, recipients, own_domains)
@@ -271,6 +282,7 @@ class OutgoingGate:
                 protocol=protocol,
                 account=sender.owner,
                 messages=1,
+                operations=[RecordedOperation("send_as", {"from": used, **details, "to": to.split(",")})],
                 # The sender has chosen these texts, so they must not look like further values.
                 detail=" ".join(f"{name}={quote(text, '@<>,+')}" for name, text in {"from": used, **details}.items()),
             )

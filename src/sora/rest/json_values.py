@@ -11,6 +11,7 @@ import attrs
 
 T = TypeVar("T")
 _SIMPLE_SCHEMAS: Final[dict[Any, dict[str, Any]]] = {
+    Any: {},
     str: {"type": "string"},
     int: {"type": "integer"},
     float: {"type": "number"},

@@ -182,6 +182,8 @@ class Operation(Generic[C]):
     """Whether the operation changes something; keys for reading only are refused."""
     audited: bool = True
     """Whether a changing operation is recorded in the audit trail."""
+    reads_mail: bool = False
+    """Whether it shows somebody's messages, and is therefore recorded although it changes nothing."""
     also_recorded_as: tuple[str, ...] = ()
     """The commands and other operations that do the same, by their names in the audit log.
 

@@ -8,7 +8,7 @@ import attrs
 from sora.core.errors import NotPermitted
 from sora.mail.delivery.forwards import ForwardEditor
 from sora.self_service.caller import SignedInCaller
-from sora.storage.interfaces.audit_trail import AuditEvent
+from sora.storage.interfaces.audit_trail import AuditEvent, RecordedOperation
 
 
 @attrs.frozen
@@ -65,6 +65,7 @@ async def store_own_forward(user: SignedInCaller, targets: Sequence[str], *, kee
             peer=user.peer,
             account=user.account,
             detail=", ".join(forward.targets),
+            operations=[RecordedOperation("set_forward", {"targets": forward.targets})],
         )
     )
     return forward

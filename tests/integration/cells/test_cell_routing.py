@@ -23,6 +23,7 @@ from sora.storage.interfaces.deliveries import Delivery, DeliveryFate
 from tests.integration.cells.cells import CELL_HOSTS, CellTests
 from tests.integration.serving import RunningServer, in_thread
 from tests.support.long import long_test
+from tests.support.waiting import wait_until
 
 ANN, BEN, PASSWORD = "ann@a.example", "ben@b.example", "correct horse battery"
 _PROXIES = {
@@ -78,9 +79,9 @@ class CellRoutingTests(CellTests):
         )
         return RunningServer(await self.start(name, self.write_cells(_CELL_SETTINGS) + servers)).ports
 
-    def call_api(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
+    def call_api(self, method: str, path: str, body: Any = None, key: str = _API_KEY) -> tuple[int, Any]:
         with closing(http.client.HTTPConnection("127.0.0.1", self.ports["http_api"], timeout=60)) as connection:
-            return request(connection, method, f"/api/v1{path}", body, {"Authorization": f"Bearer {_API_KEY}"})[:2]
+            return request(connection, method, f"/api/v1{path}", body, {"Authorization": f"Bearer {key}"})[:2]
 
     def deliver(self, *recipients: str) -> list[int]:
         """Send one message through the proxy, and return the final reply code of each recipient."""
@@ -129,6 +130,41 @@ class CellRoutingTests(CellTests):
             self.assertEqual(await in_thread(self.count_messages, address), 1)
         with self.assertRaisesRegex(Impossible, "c.example is linked"):
             await place_domain(self.cells, "c.example", "one")
+
+    async def call_ok(self, *call: Any) -> Any:
+        status, answer = await in_thread(self.call_api, *call)
+        self.assertLess(status, 300, answer)
+        return answer
+
+    def read_actions(self, key: str, query: str = "") -> list[str]:
+        """Return the actions of the audit log, from pages of one event."""
+        page = self.call_api("GET", f"/audit?limit=1{query}", None, key)[1]
+        later = self.read_actions(key, f"&before_event={page['next_event']}") if page["next_event"] else []
+        return [event["action"] for event in page["events"]] + later
+
+    @long_test
+    @returns_deferred
+    async def test_customer_keeps_its_owner_and_its_audit_log_in_another_cell(self) -> None:
+        key = (await self.call_ok("POST", "/api-keys", {"name": "panel", "domain": "a.example"}))["key"]
+        await self.call_ok("PATCH", "/organisations/a.example", {"is_customer": True})
+        await self.call_ok("PUT", "/groups/$sales@a.example", None, key)
+        await AccountMover(self.cells, await find_subject(self.cells, "a.example"), "two", get_reactor()).move()
+        await self.call_ok("DELETE", "/groups/$sales@a.example", None, key)
+        await in_thread(wait_until, lambda: self.read_actions(key) == ["delete group", "create group"])
+        self.assertEqual(len((await self.call_ok("GET", "/audit?who=panel"))["events"]), 2)
+        for is_customer in (True, False):
+            changed = await self.call_ok("PUT", "/default-owner", {"is_customer": is_customer})
+            self.assertEqual({"a.example", "b.example"}.intersection(changed["domains"]), {"b.example"})
+
+    @long_test
+    @returns_deferred
+    async def test_domain_with_an_alias_and_a_list_in_another_cell_is_locked_and_removed(self) -> None:
+        await self.call_ok("PUT", "/forwards/all@a.example", {"targets": [BEN]})
+        await self.call_ok("PUT", f"/accounts/{ANN}/aliases/ann@b.example")
+        await self.call_ok("PATCH", "/organisations/b.example", {"state": "locked"})
+        for path in (f"/accounts/{ANN}/aliases/ann@b.example", f"/accounts/{BEN}?purge=true", "/domains/b.example"):
+            await self.call_ok("DELETE", path)
+        self.assertEqual(self.sql("one", "SELECT addresses, members FROM forwards"), [([BEN], [0])])
 
     @long_test
     @returns_deferred

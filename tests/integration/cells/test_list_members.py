@@ -214,7 +214,7 @@ class ListMemberTests(MoveTestCase):
     async def test_leaver_in_another_cell_gets_a_copy_only_from_another_organisation(self) -> None:
         await self.move("two")
         carl = await self.two.accounts.create("carl@two.example", HASH, FIRST)
-        await self.two.domains.make_customer("two.example")
+        await self.two.domains.set_owner("two.example", is_customer=True)
         await self.make_list(ForwardTarget("carl@two.example"), await self.find_target())
         for account in (carl, self.account):
             await self.two.accounts.set_kind(account, AccountKind.LEAVER)
@@ -237,9 +237,17 @@ class ListMemberTests(MoveTestCase):
         foreign = await self.find_target("old@two.example")
         colleague = await self.find_target()
         await self.make_list(foreign, colleague)
-        await self.two.domains.make_customer("two.example")
+        await self.two.domains.set_owner("two.example", is_customer=True)
         await self.rename("old@two.example", "new@two.example")
         await self.two.accounts.create("old@two.example", HASH, FIRST)
         await self.answer_offers()
         forward = await self.one.accounts.find_forward(self.list)
         self.assertEqual(forward and forward.targets, (ForwardTarget("new@two.example"), colleague))
+
+    @long_test
+    async def test_person_in_an_ended_domain_of_another_cell_gets_no_copy_directly(self) -> None:
+        await self.two.accounts.create("carl@two.example", HASH, FIRST)
+        await self.make_list(await self.find_target("carl@two.example"), await self.find_target())
+        await self.two.domains.set_terms("two.example", {"state": OrganisationState.ENDED})
+        await self.send()
+        self.assertEqual([one for one in await self.one.outbox.list_messages() if one.member_copy], [])

@@ -81,8 +81,8 @@ class OrganisationMoveTests(RestoredCellCase):
         await self.assert_only_in("one", organisation)
 
     @long_test
-    async def test_account_of_another_cell_gets_no_alias_in_the_organisation(self) -> None:
+    async def test_account_of_another_cell_gets_no_alias_in_an_ended_organisation(self) -> None:
         await self.make_organisation()
         stranger = await self.two.accounts.create("zoe@two.example", HASH, FIRST)
         for domain in (LINKED, OLD):
-            await self.assert_fails(Impossible, self.two.accounts.add_alias(stranger, f"zoe@{domain}"), "outside")
+            await self.assert_fails(Impossible, self.two.accounts.add_alias(stranger, f"zoe@{domain}"), "not served")

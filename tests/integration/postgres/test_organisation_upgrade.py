@@ -29,16 +29,25 @@ INSERT INTO own_cell (name, number) VALUES ('one', 0);
 DELETE FROM addresses WHERE account_id = 3;
 DELETE FROM accounts WHERE id = 3;
 """
+CUSTOMERS_OF_1_2 = """
+SET session_replication_role = replica;
+INSERT INTO organisations (id, is_customer)
+SELECT md5(d)::uuid, d <> 'own' FROM unnest('{own,guessed,ordered}'::text[]) d;
+INSERT INTO domains (domain, organisation_id) SELECT d, md5(d)::uuid FROM unnest('{own,guessed,ordered}'::text[]) d;
+INSERT INTO audit_events
+VALUES (1, now(), 'organisations create', '', '', '', '', '', '', '', 0, 'domain=ordered', 200),
+       (2, now(), 'organisations create', '', '', '', '', '', '', '', 0, 'domain=guessed', 409);
+"""
 
 
 class OrganisationUpgradeTests(unittest.TestCase):
-    async def upgrade(self, rows: str) -> str:
+    async def upgrade(self, rows: str, schema: int = RELEASED) -> str:
         """Return the name of an upgraded database that had these rows."""
         name = server().create()
         self.addCleanup(server().drop, name)
         settings, deltas = server().settings(name), migrate.load_deltas()
         with (
-            mock.patch.object(migrate, "load_deltas", lambda: deltas[:RELEASED]),
+            mock.patch.object(migrate, "load_deltas", lambda: deltas[:schema]),
             mock.patch.object(definitions, "load_functions", list),
         ):
             await migrate.migrate_database(settings, reactor)
@@ -71,3 +80,11 @@ class OrganisationUpgradeTests(unittest.TestCase):
         name = await self.upgrade(ROWS)
         self.assertEqual(self.former.crossing_lists, [])
         self.assertEqual(server().execute(name, "SELECT members FROM forwards"), [([2, 3],)])
+
+    @long_test
+    async def test_customers_of_1_2_stay_and_only_ordered_ones_count_as_declared(self) -> None:
+        name = await self.upgrade(CUSTOMERS_OF_1_2, 117)
+        # A node of 1.2 does this for a domain's key.
+        server().execute(name, "SELECT make_customer(of_domain => 'own')")
+        rows = server().execute(name, "SELECT domain, is_customer, is_declared FROM domains, find_organisation(domain)")
+        self.assertEqual(sorted(rows), [("guessed", True, False), ("ordered", True, True), ("own", False, False)])

@@ -16,6 +16,19 @@ CHOOSE_FILE = """(() => {
   field.files = transfer.files;
   field.dispatchEvent(new Event("change"));
 })()"""
+ANSWER_WITH = """void (window.fetch = async () => Response.json({events: %s.map(([action, detail], at) => (
+  {action, detail, at: new Date(at), who: "root", email: "a@x", protocol: "admin", messages: 1, status: 200}))}))"""
+OLD_RECORDS = (
+    ("accounts update", "email=b@x make_primary=True", "made b@x the main address."),
+    ("accounts update", "added=c@x,d@x quota=2gb", "added c@x, d@x to the addresses of a@x."),
+    ("accounts delete", "purge=True", "deleted a@x for good."),
+    ("acl revoke", "identifier=b@x mailbox=Old plans", "stopped sharing Old plans of a@x with b@x."),
+    ("add member", "PUT /api/v1/groups/%24all%40x/members/a@x", "added a@x to $all@x."),
+    ("update profile", "PATCH /api/v1/profiles/a@x: shares=b@x:Plans:lrs", "shared Plans of a@x with b@x"),
+    ("update profile", "PATCH /api/v1/profiles/a@x: targets=", "turned off forwarding for a@x."),
+    ("second-factor require", "domain=x off=True", "made the second factor optional in x."),
+)
+"""Records of release 1.2, with their sentences."""
 
 
 class AccountListTests(AdminPageTests):
@@ -71,13 +84,22 @@ class AccountListTests(AdminPageTests):
         """Administration stands apart from moved mail, and a share is told once."""
         share = {"owner": CARL, "mailbox": "Junk", "rights": "read"}
         user.manage("PATCH", f"/profiles/{DORA}", {"received_shares": [share]})
+        user.manage("PUT", f"/accounts/{DORA}/aliases/dora.berg@example.org")
+        user.manage("PATCH", "/accounts/dora.berg@example.org", {"make_primary": True})
+        user.manage("GET", f"/accounts/{CARL}/messages")
         user.browser.run("location.hash = '/audit'")
-        user.search_until("Spam")
+        user.search_until(f"searched the mail of {CARL}.")
+        user.see("made dora.berg@example.org the main address.")
         self.assertEqual(user.read("#audit").count("Spam"), 1)
         self.assertNotIn("moved", user.read("#audit"))
         user.choose("#audit-kind", "true")
         user.search_until("moved")
         self.assertNotIn("created", user.read("#audit"))
+        user.see("Spam", "#audit")
+        user.browser.run(ANSWER_WITH % json.dumps([record[:2] for record in OLD_RECORDS]))
+        user.choose("#audit-kind", "")
+        for _, _, sentence in OLD_RECORDS:
+            user.see(sentence, "#audit")
 
     @long_test
     async def test_administrator_imports_and_sorts_accounts_and_reads_the_trail(self) -> None:

@@ -89,6 +89,7 @@ def connect_to_server(config: Path | None, state: Path | None, *, is_recorded: b
     except (ServerNotRunning, ControlRequestRefused):
         return None
     if event_id is not None:
+        get_command_record().event_id = event_id
         get_command_record().write_outcome = partial(_end_command, location.state, event_id)
     return ServerOperationCaller(location.state)
 

@@ -25,7 +25,7 @@ PAGE_SIZE: Final = 1_000
 @click.option(
     "--account", "email", callback=address_callback, help="Only events of this account, by any of its addresses."
 )
-@click.option("--domain", callback=domain_callback, help="Only events of accounts of this domain.")
+@click.option("--domain", callback=domain_callback, help="Only events of this domain and its accounts.")
 @click.option("--who", help="Only events caused by this account, API key or master.")
 @click.option("--action", help="Only events with this in their name: `delete`, `expunge`, `sign in`.")
 @click.option("--protocol", help="Only events by `imap`, `pop3`, `http` or `admin` (this program).")
@@ -48,7 +48,7 @@ def audit(invocation: Invocation, /, *, limit: int, as_csv: bool, as_json: bool,
     if not count:
         retention = format_duration(invocation.load_configuration().cleanup.audit_retention)
         print_note(f"no such events; events are kept for {retention}")
-    elif count == limit:
+    elif count >= limit:
         print_note("there may be more; use --limit, or --since and --until")
 
 
@@ -68,8 +68,10 @@ async def _print_events(
 
 
 def _make_csv_printer() -> Callable[[PastAuditEvent], None]:
-    table = CsvTable(field.name for field in attrs.fields(PastAuditEvent))
-    return lambda event: table.add_row(attrs.asdict(event).values())
+    # Spreadsheets keep their columns; `detail` has the values.
+    names = [field.name for field in attrs.fields(PastAuditEvent) if field.name not in ("organisation", "operations")]
+    table = CsvTable(names)
+    return lambda event: table.add_row(getattr(event, name) for name in names)
 
 
 def _describe_outcome(status: int | None) -> str:

@@ -92,7 +92,15 @@ def add(invocation: Invocation, name: str) -> None:
     async def add_cell(storages: "CellMaintenance", _: "Reactor") -> CellRow:
         # This fails unless the directory is ready: an incomplete one would assign a number twice.
         await storages.directory.read_routes(())
-        return await storages.add_cell(name)
+        first = min(await storages.directory.list_cells(), key=lambda cell: cell.number)
+        added = await storages.add_cell(name)
+        try:
+            is_customer = await (await storages.open_cell(first.name)).store.domains.is_customer_by_default()
+            if is_customer is not None:
+                await (await storages.open_cell(name)).store.domains.set_default_owner(is_customer=is_customer)
+        except SoraError as error:
+            print_note(f"warning: if you have run `organisations set-default`, repeat it for the new cell: {error}")
+        return added
 
     row = _run(invocation, add_cell, name)
     print_text(f"{name} is cell {row.number}; `sora-admin cells open {name}` lets it take new domains")

@@ -1,6 +1,6 @@
 """`sora-admin organisations`: the state and the limits of a provider's customers."""
 
-from typing import Any
+from typing import Any, Final
 
 import attrs
 import click
@@ -15,6 +15,7 @@ from sora.administration.operations.organisations import (
     create_organisation,
     get_organisation,
     list_organisations,
+    set_default_owner,
     set_organisation,
 )
 from sora.core.organisation_states import OrganisationState
@@ -82,6 +83,7 @@ def show(invocation: Invocation, *, domain: str, as_json: bool) -> None:
     _print_organisation(invocation.call(get_organisation, domain=domain), as_json=as_json)
 
 
+_OWNERS: Final = click.Choice(["customer", "operator"])
 _max_accounts_option = click.option(
     "--max-accounts", metavar="NUMBER|none", help="The most accounts, with lists and teams.", type=RECORDED_TEXT
 )
@@ -115,10 +117,11 @@ def create(invocation: Invocation, /, *, domain: str, as_json: bool, **options: 
 
 @organisations.command(name="set")
 @click.argument("domain", callback=domain_callback)
+@click.option("--owner", type=_OWNERS, help="Whether it is a customer, or your own.")
 @click.option(
     "--status",
     type=click.Choice([state.value for state in OrganisationState]),
-    help="The state. `prepared` or `active` creates the organisation of a new domain.",
+    help="The state. `prepared` or `active` makes an unknown domain a new customer.",
 )
 @_max_accounts_option
 @_max_recipients_option
@@ -128,7 +131,20 @@ def create(invocation: Invocation, /, *, domain: str, as_json: bool, **options: 
 @json_option
 @pass_invocation
 def set_terms(invocation: Invocation, /, *, domain: str, as_json: bool, **options: Any) -> None:
-    """Set the state and the limits of the organisation that has DOMAIN."""
+    """Set the owner, the state and the limits of the organisation that has DOMAIN."""
     # `--state` names the state directory in all commands.
     options["state"] = options.pop("status")
+    if owner := options.pop("owner"):
+        options["is_customer"] = owner == "customer"
     _print_organisation(invocation.call(set_organisation, domain=domain, **_parse_terms(options)), as_json=as_json)
+
+
+@organisations.command(name="set-default")
+@click.option("--owner", type=_OWNERS, required=True, help="Whether each domain is a customer, or your own.")
+@pass_invocation
+def set_default(invocation: Invocation, *, owner: str) -> None:
+    """Set the owner of all domains, also future ones, except those whose owner was named."""
+    result = "a customer" if owner == "customer" else "the operator's"
+    for domain in invocation.call(set_default_owner, is_customer=owner == "customer").domains:
+        print_text(f"{domain} is {result} now")
+    print_text(f"each new domain is {result}")

@@ -37,6 +37,7 @@ from sora.host.checks.forward_checks import check_forwards
 from sora.host.checks.host_probe import HostProbe
 from sora.host.checks.journal_checks import check_journal
 from sora.host.checks.mail_check import check_mail
+from sora.host.checks.owner_checks import check_owners
 from sora.host.checks.service_checks import (
     check_attachments,
     check_backups,
@@ -70,6 +71,7 @@ CHECKS: Final[dict[str, Check]] = {
     "dns": check_dns,
     "relay": check_relay,
     "addresses": check_addresses,
+    "owners": check_owners,
     "forwards": check_forwards,
     "queue": check_queue,
     "attachments": check_attachments,

@@ -12,7 +12,7 @@ from sora.admin.terminal import TerminalProgress, print_json, print_note, print_
 from sora.auth.passwd_file import SkippedPasswdLine
 from sora.core.errors import SoraError
 from sora.core.organisation_states import OrganisationState
-from sora.storage.interfaces.domains import AccountCounts, OrganisationRow, describe_foreign_address, have_same_owner
+from sora.storage.interfaces.domains import AccountCounts, OrganisationRow
 
 T = TypeVar("T")
 ACCOUNTS_AT_ONCE: Final = 16
@@ -116,13 +116,17 @@ class ImportedDomains:
         """Return why an account must not be created."""
         domain = email.rpartition("@")[2]
         owner = self._owners[domain]
-        if self._customer is not None and not have_same_owner(self._customer, owner):
-            return describe_foreign_address(email, self._customer.domains[0])
+        if (customer := self._customer) is not None:
+            # Nobody has checked a prepared customer, so its file claims no alias of others either.
+            for address in (email, *aliases) if customer.state is OrganisationState.PREPARED else (email,):
+                if (other := address.rpartition("@")[2]) not in customer.all_domains:
+                    own = customer.domains[0]
+                    advice = f"If both domains have one owner, run `sora-admin domains link {own} {other}`"
+                    return f"{address} is outside the organisation of {own}. {advice}"
         if owner is None and self._is_prepared:
             advice = f"run `sora-admin organisations create {domain}`, or link it with its customer's domain"
             return f"{domain} is new, and would be served at once: {advice}"
-        foreign = (one for one in aliases if not have_same_owner(owner, self._owners[one.rpartition("@")[2]]))
-        return next((describe_foreign_address(alias, domain) for alias in foreign), None)
+        return None
 
 
 async def read_imported_domains(

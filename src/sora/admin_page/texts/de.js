@@ -497,6 +497,8 @@ export default {
   },
   "audit.replaced": "{who} hat eine Nachricht in {folder} von {email} ersetzt.",
   "audit.deleted-folder": "{who} hat den Ordner {folder} von {email} gelöscht.",
+  "audit.searched": "{who} hat die E-Mails von {email} durchsucht.",
+  "audit.placed": "{who} hat eine Nachricht im Konto {email} abgelegt.",
   "audit.master": "{who} hat {email} als Master geöffnet.",
   "audit.queue": "{who} hat ausgehende E-Mails erneut versucht.",
   "audit.dropped": "{who} hat ausgehende E-Mails gelöscht.",

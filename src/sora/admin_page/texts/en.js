@@ -485,6 +485,8 @@ export default {
   },
   "audit.replaced": "{who} replaced a message in {folder} of {email}.",
   "audit.deleted-folder": "{who} deleted the folder {folder} of {email}.",
+  "audit.searched": "{who} searched the mail of {email}.",
+  "audit.placed": "{who} placed a message in the account {email}.",
   "audit.master": "{who} opened {email} as a master.",
   "audit.queue": "{who} tried outgoing mail again.",
   "audit.dropped": "{who} deleted outgoing mail.",

@@ -497,6 +497,8 @@ export default {
   },
   "audit.replaced": "{who} sustituyó un mensaje en {folder} de {email}.",
   "audit.deleted-folder": "{who} eliminó la carpeta {folder} de {email}.",
+  "audit.searched": "{who} buscó en el correo de {email}.",
+  "audit.placed": "{who} colocó un mensaje en la cuenta {email}.",
   "audit.master": "{who} abrió {email} como usuario maestro.",
   "audit.queue": "{who} reintentó correo saliente.",
   "audit.dropped": "{who} eliminó correo saliente.",

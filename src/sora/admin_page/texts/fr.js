@@ -497,6 +497,8 @@ export default {
   },
   "audit.replaced": "{who} a remplacé un message dans {folder} de {email}.",
   "audit.deleted-folder": "{who} a supprimé le dossier {folder} de {email}.",
+  "audit.searched": "{who} a fait une recherche dans les messages de {email}.",
+  "audit.placed": "{who} a déposé un message dans le compte {email}.",
   "audit.master": "{who} a ouvert {email} en tant que maître.",
   "audit.queue": "{who} a relancé du courrier sortant.",
   "audit.dropped": "{who} a supprimé du courrier sortant.",

@@ -497,6 +497,8 @@ export default {
   },
   "audit.replaced": "{who} ha sostituito un messaggio in {folder} di {email}.",
   "audit.deleted-folder": "{who} ha eliminato la cartella {folder} di {email}.",
+  "audit.searched": "{who} ha cercato nella posta di {email}.",
+  "audit.placed": "{who} ha inserito un messaggio nell’account {email}.",
   "audit.master": "{who} ha aperto {email} come utente master.",
   "audit.queue": "{who} ha ritentato l’invio di posta in uscita.",
   "audit.dropped": "{who} ha eliminato posta in uscita.",

@@ -497,6 +497,8 @@ export default {
   },
   "audit.replaced": "{who} heeft een bericht in {folder} van {email} vervangen.",
   "audit.deleted-folder": "{who} heeft de map {folder} van {email} verwijderd.",
+  "audit.searched": "{who} heeft de e-mail van {email} doorzocht.",
+  "audit.placed": "{who} heeft een bericht in het account {email} geplaatst.",
   "audit.master": "{who} heeft {email} als master geopend.",
   "audit.queue": "{who} heeft uitgaande e-mail opnieuw geprobeerd.",
   "audit.dropped": "{who} heeft uitgaande e-mail verwijderd.",

@@ -509,6 +509,8 @@ export default {
   },
   "audit.replaced": "{who} zastępuje wiadomość w {folder} konta {email}.",
   "audit.deleted-folder": "{who} usuwa folder {folder} konta {email}.",
+  "audit.searched": "{who} przeszukuje pocztę konta {email}.",
+  "audit.placed": "{who} umieszcza wiadomość na koncie {email}.",
   "audit.master": "{who} otwiera {email} jako użytkownik nadrzędny.",
   "audit.queue": "{who} ponawia wysyłkę poczty wychodzącej.",
   "audit.dropped": "{who} usuwa pocztę wychodzącą.",

@@ -497,6 +497,8 @@ export default {
   },
   "audit.replaced": "{who} substituiu uma mensagem em {folder} de {email}.",
   "audit.deleted-folder": "{who} excluiu a pasta {folder} de {email}.",
+  "audit.searched": "{who} pesquisou as mensagens de {email}.",
+  "audit.placed": "{who} colocou uma mensagem na conta {email}.",
   "audit.master": "{who} abriu {email} como usuário mestre.",
   "audit.queue": "{who} tentou de novo e-mails de saída.",
   "audit.dropped": "{who} excluiu e-mails de saída.",

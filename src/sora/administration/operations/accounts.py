@@ -18,6 +18,7 @@ from sora.administration.caller import AdministrationCaller, refuse_team
 from sora.administration.cells import assign_in_cells, list_all_accounts, list_all_domains, list_domain_services
 from sora.administration.domains import refuse_new_domains
 from sora.administration.operations.domains import NEW_DOMAIN_HELP
+from sora.administration.owners import warn_of_foreign_aliases
 from sora.administration.parameters import ADDRESS, DOMAIN, NEW_ADDRESS, OneAccount, page_size
 from sora.core.account_states import AccountKind, AccountState
 from sora.core.address import make_released_name
@@ -244,6 +245,7 @@ async def check_aliases(caller: AdministrationCaller, address: str, aliases: Seq
     """Raise `AccountExists` if an alias belongs to a person in the user directory, even one without an account."""
     if (directory := caller.services.storage.user_directory) is not None:
         await directory.check_aliases(address, aliases)
+    await warn_of_foreign_aliases(caller, address, aliases)
 
 
 async def refuse_directory_person(caller: AdministrationCaller, address: str) -> None:

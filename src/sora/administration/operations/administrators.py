@@ -5,7 +5,6 @@ from typing import Final
 import attrs
 
 from sora.administration.caller import AdministrationCaller, refuse_team
-from sora.administration.organisations import make_customer, warn_of_new_customer
 from sora.administration.parameters import DOMAIN, OneAccount
 from sora.core.errors import Impossible
 from sora.rest.operation import NoParameters, OperationList, RequiredMembers, body
@@ -57,9 +56,7 @@ async def set_administrator(caller: AdministrationCaller, command: SetAdministra
     if row.status is AccountStatus.DELETED:
         raise Impossible(f"{row.address} is deleted")
     domains = None if command.everything else tuple(sorted(set(command.domains)))
-    await warn_of_new_customer(caller, command.domains)
     await caller.services.store.administrators.set_rights(row.id, domains)
-    await make_customer(caller, command.domains)
     return AdministratorRow(row.address, domains)
 
 

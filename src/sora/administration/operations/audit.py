@@ -2,13 +2,15 @@
 
 # ruff: noqa: RUF009  the calls declare attrs fields
 
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
+from http import HTTPStatus
+from typing import Final
 
 import attrs
 
 from sora.administration.audit_details import find_same_actions
 from sora.administration.caller import AdministrationCaller
-from sora.administration.cells import list_all_keys
+from sora.administration.cells import ask_reachable_cells, list_all_keys
 from sora.administration.parameters import ADDRESS, DOMAIN, page_size
 from sora.rest.operation import OperationList, query
 from sora.rest.value_kinds import BOOLEAN, DATE_TIME, integer, text
@@ -16,6 +18,9 @@ from sora.storage.interfaces.api_keys import PastCall
 from sora.storage.interfaces.audit_trail import AuditQuery, PastAuditEvent
 
 OPERATIONS = OperationList()
+_EPOCH: Final = datetime.fromtimestamp(0, UTC)
+_MICROSECOND: Final = timedelta(microseconds=1)
+_CURSOR_MAX: Final = 2**53
 
 
 @attrs.frozen
@@ -50,7 +55,7 @@ class AskAudit:
     limit: int = page_size()
     key: str | None = query(text(1, 100), "Only events and calls with the API key of this name.", None)
     email: str | None = query(ADDRESS, "Only events about this account.", None)
-    domain: str | None = query(DOMAIN, "Only events about accounts of this domain.", None)
+    domain: str | None = query(DOMAIN, "Only events about this domain and its accounts.", None)
     who: str | None = query(
         text(1, 1_000), "Only events caused by this address, or by the API key or master of this name.", None
     )
@@ -81,6 +86,33 @@ async def _list_own_keys(caller: AdministrationCaller) -> dict[str, datetime]:
     return {key.name: key.created_at for key in keys if key.name not in foreign}
 
 
+async def _read_page(
+    caller: AdministrationCaller, wanted: AuditQuery, before: int | None, limit: int
+) -> tuple[list[PastAuditEvent], int | None]:
+    """Return a page of events, and the value of `before` for the next one."""
+    if caller.services.cells is None or not (wanted.own_domains or wanted.domain or wanted.who):
+        events = await caller.services.store.audit_trail.list_events(wanted, before=before, limit=limit + 1)
+        return events[:limit], events[limit - 1].id if len(events) > limit else None
+    # Records stay in the cell that has written them. Its ids mean nothing in others, so pages end at a time.
+    if before is not None:
+        end = _EPOCH + min(before, _CURSOR_MAX) * _MICROSECOND
+        wanted = attrs.evolve(wanted, until=min(end, wanted.until or end))
+    events = await ask_reachable_cells(
+        caller, lambda cell: cell.store.audit_trail.list_latest_events(wanted, limit=limit + 1), "events"
+    )
+    events.sort(key=lambda event: (event.at, event.id), reverse=True)
+    if len(events) <= limit:
+        return events, None
+    last = events[limit - 1].at
+    return [event for event in events if event.at >= last], (last - _EPOCH) // _MICROSECOND
+
+
+def _hide_foreign_account(caller: AdministrationCaller, event: PastAuditEvent) -> PastAuditEvent:
+    """Leave out the account of a refused attempt on another domain: it would show who has an alias."""
+    is_refused = (event.status or 0) >= HTTPStatus.BAD_REQUEST
+    return attrs.evolve(event, email="") if is_refused and not caller.may_see(event.email) else event
+
+
 @OPERATIONS.add("GET", "/audit")
 async def get_audit(caller: AdministrationCaller, command: AskAudit) -> Audit:
     """Return the audit log, latest first.
@@ -104,13 +136,13 @@ async def get_audit(caller: AdministrationCaller, command: AskAudit) -> Audit:
         until=command.until,
         daily_mail=command.daily_mail,
     )
-    events = await store.audit_trail.list_events(query, before=command.before_event, limit=count_max + 1)
+    events, next_event = await _read_page(caller, query, command.before_event, count_max)
     rows: list[PastCall] = []
     if command.includes_calls and caller.is_provider:
         rows = await store.api_keys.list_calls(limit=count_max + 1, before=command.before, key=command.key)
     return Audit(
         tuple(Call(entry.id, entry.at, **attrs.asdict(entry.call), status=entry.status) for entry in rows[:count_max]),
         rows[count_max - 1].id if len(rows) > count_max else None,
-        tuple(events[:count_max]),
-        events[count_max - 1].id if len(events) > count_max else None,
+        tuple(_hide_foreign_account(caller, event) for event in events),
+        next_event,
     )

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qsl
@@ -13,7 +14,7 @@ from sora.administration.cells import deliver_in_cells, find_recipient_services,
 from sora.core.errors import NoSuchAccount, NotPermitted, SoraError
 from sora.rest import forms
 from sora.rest.operation import OperationList, OperationReply, OperationRequest, body
-from sora.rest.problem import InvalidValue, make_value_problem
+from sora.rest.problem import InvalidValue, find_error_status, make_value_problem
 from sora.rest.value_kinds import RequestValueKind, list_of, text
 from sora.self_service.mailboxes import MAILBOX_NAME
 from sora.storage.interfaces.model import InsertedMessage
@@ -127,7 +128,7 @@ def _read_header_recipients(raw: bytes) -> list[str]:
     "POST",
     "/mail/deliver",
     answer=ApiDeliveryResult,
-    # The delivery trace records what became of each message.
+    # The delivery trace records what became of each message. See `_note_placed_mail` for the exceptions.
     audited=False,
     body_max=None,
     other_statuses=(HTTPStatus.MULTI_STATUS, HTTPStatus.BAD_REQUEST, HTTPStatus.SERVICE_UNAVAILABLE),
@@ -167,10 +168,12 @@ async def deliver_mail(caller: AdministrationCaller, command: Deliver) -> Operat
     for outcome in outcomes:
         count_delivery_outcome(outcome)
     answers = iter(outcomes)
-    answered = tuple(
-        _make_recipient_answer(address, next(answers) if isinstance(resolved, DeliveryTarget) else resolved)
-        for address, resolved in zip(recipients, resolutions, strict=True)
-    )
+    results = [next(answers) if isinstance(resolved, DeliveryTarget) else resolved for resolved in resolutions]
+    answered = tuple(map(_make_recipient_answer, recipients, results))
+    if command.mailbox is not None or caller.person is not None:
+        for address, resolved, outcome in zip(recipients, resolutions, results, strict=True):
+            account = resolved.recipient.address if isinstance(resolved, DeliveryTarget) else address
+            await _note_placed_mail(caller, account, outcome)
     id = find_first(parse_fields(command.message.partition(b"\r\n\r\n")[0]), b"message-id")
     accepted = [resolved.accepted for resolved in answered]
     value = ApiDeliveryResult(all(accepted), answered, None if id is None else id.decode("utf-8", "replace"))
@@ -180,6 +183,16 @@ async def deliver_mail(caller: AdministrationCaller, command: Deliver) -> Operat
         return OperationReply(HTTPStatus.MULTI_STATUS, value)
     later = any(resolved.transient for resolved in answered)
     return OperationReply(HTTPStatus.SERVICE_UNAVAILABLE if later else HTTPStatus.BAD_REQUEST, value)
+
+
+async def _note_placed_mail(caller: AdministrationCaller, address: str, outcome: "DeliveryOutcome") -> None:
+    """Have a delivery recorded that no mail server would make: one by a person, or into a chosen mailbox."""
+    services = caller.services
+    if caller.may_see(address):
+        with suppress(SoraError):
+            services = await find_recipient_services(caller, address)
+    status = find_error_status(outcome) if isinstance(outcome, SoraError) else HTTPStatus.OK
+    caller.placed_mail.append((services, address, status))
 
 
 def _hide_foreign_target(

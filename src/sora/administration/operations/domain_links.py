@@ -15,6 +15,7 @@ from sora.administration.domains import (
     rename_in_all_cells,
 )
 from sora.administration.operations.quotas import ClaimedDomain, OneDomain
+from sora.administration.owners import report_changed_lists, report_joined_owners
 from sora.administration.parameters import DOMAIN
 from sora.core.errors import Impossible
 from sora.rest.operation import OperationList, body, path, query
@@ -79,7 +80,8 @@ async def link_domains(caller: AdministrationCaller, command: LinkDomains) -> Or
 
     Groups, lists and shared mailboxes then cross them. `anyone` and the groups of the user directory include all.
     """
-    await join_organisations(caller, command.domain, command.other_domain, widen_anyone=command.widen_anyone)
+    async with report_joined_owners(caller, command.domain, command.other_domain):
+        await join_organisations(caller, command.domain, command.other_domain, widen_anyone=command.widen_anyone)
     domains = await find_home_domains(caller, command.domain)
     return Organisation(await domains.list_organisation_domains(command.domain))
 
@@ -97,7 +99,8 @@ async def unlink_domain(caller: AdministrationCaller, command: OneDomain) -> Unl
     domains = caller.services.store.domains
     if len(await domains.list_organisation_domains(command.domain)) == 1:
         raise Impossible(f"{command.domain} is not linked with another domain")
-    return UnlinkedDomain(tuple(await domains.unlink_domain(command.domain)))
+    async with report_changed_lists(caller, [command.domain]):
+        return UnlinkedDomain(tuple(await domains.unlink_domain(command.domain)))
 
 
 _MAIN_DOMAIN_HELP = "The domain for whose addresses those of the domain in the path stand afterwards."
@@ -112,7 +115,8 @@ class NameMainDomain(ClaimedDomain):
 async def add_alias_domain(caller: AdministrationCaller, command: NameMainDomain) -> AliasDomain:
     """Make a domain without addresses an alias of another: for mail, for sending and for signing in."""
     caller = await prepare_alias(caller, command.domain, command.main_domain, served=command.main_domain)
-    await caller.services.store.domains.add_alias_domain(command.domain, command.main_domain)
+    async with report_joined_owners(caller, command.domain, command.main_domain):
+        await caller.services.store.domains.add_alias_domain(command.domain, command.main_domain)
     return AliasDomain(command.domain, command.main_domain)
 
 
@@ -130,5 +134,6 @@ class RenameDomain(OneDomain):
 @OPERATIONS.add("POST", "/domains/{domain}/rename", in_domain=False, also_recorded_as=("domains rename",))
 async def rename_domain(caller: AdministrationCaller, command: RenameDomain) -> AliasDomain:
     """Give the accounts, groups and shared mailboxes of a domain to a new or linked one, whose alias it becomes."""
-    await rename_in_all_cells(caller, command.domain, command.main_domain)
+    async with report_joined_owners(caller, command.domain, command.main_domain):
+        await rename_in_all_cells(caller, command.domain, command.main_domain)
     return AliasDomain(command.domain, command.main_domain)

@@ -3,10 +3,9 @@
 import attrs
 
 from sora.administration.caller import AdministrationCaller
-from sora.administration.domains import (
-    remove_domain,
-)
+from sora.administration.domains import release_members, remove_domain
 from sora.administration.operations.quotas import OneDomain
+from sora.administration.owners import format_names
 from sora.rest.operation import OperationList
 
 OPERATIONS = OperationList()
@@ -26,4 +25,7 @@ async def retire_domain(caller: AdministrationCaller, command: OneDomain) -> Ret
 
     So nothing passes between its former owner and the next one.
     """
-    return RetiredDomain(await remove_domain(caller, command.domain))
+    removed = await remove_domain(caller, command.domain)
+    if lists := await release_members(caller, command.domain):
+        caller.notices.add(f"the people of {command.domain} are outside addresses now in {format_names(lists)}")
+    return RetiredDomain(removed)

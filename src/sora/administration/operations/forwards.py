@@ -32,8 +32,6 @@ if TYPE_CHECKING:
     from sora.storage.interfaces.accounts import AccountStore
 
 OPERATIONS = OperationList()
-_NAMED_MEMBERS_MAX = 20
-"""A notice is an HTTP header, so it must stay short."""
 
 
 @attrs.frozen
@@ -246,19 +244,9 @@ async def set_forward(caller: AdministrationCaller, command: SetForward) -> Chec
         is_list=before.is_list,
     )
     await accounts.set_forward(account.id, forward)
-    if (stored := await accounts.find_forward(account.id)) is not None:
-        _warn_of_bound_members(caller, email, before, stored)
-        if stored.members_may_send and caller.is_provider:
-            await _warn_of_foreign_members(caller, account, stored)
+    if forward.members_may_send and caller.is_provider and (stored := await accounts.find_forward(account.id)):
+        await _warn_of_foreign_members(caller, account, stored)
     return await get_forward(caller, OneAccount(email=email))
-
-
-def _warn_of_bound_members(caller: AdministrationCaller, address: str, before: ForwardRow, stored: ForwardRow) -> None:
-    """Name the targets that were mere addresses and are accounts now. `doctor` no longer asks about them."""
-    unbound = {one.address for one in before.targets if not one.is_account and caller.may_see(one.address)}
-    if bound := sorted(unbound & {one.address for one in stored.targets if one.is_account}):
-        named = ", ".join(bound[:_NAMED_MEMBERS_MAX]) + (" and others" if len(bound) > _NAMED_MEMBERS_MAX else "")
-        caller.notices.add(f"{address} now follows the accounts that have {named}: remove those that are other people")
 
 
 async def _warn_of_foreign_members(caller: AdministrationCaller, account: AccountRow, stored: ForwardRow) -> None:
@@ -267,7 +255,10 @@ async def _warn_of_foreign_members(caller: AdministrationCaller, account: Accoun
     for domain in sorted({one.address.rpartition("@")[2] for one in unbound}):
         organisation = await find_organisation(caller, domain)
         if organisation is not None and account.address.rpartition("@")[2] not in organisation.domains:
-            caller.notices.add(f"members in {domain} cannot send as {account.address}, unless you link the domains")
+            caller.notices.add(
+                f"members in {domain} cannot send as {account.address}, because they are mere addresses. "
+                "If they are colleagues, link the domains or give them one owner, and enter these members anew"
+            )
             return
 
 

@@ -3,7 +3,6 @@
 # ruff: noqa: RUF009  the calls declare attrs fields
 
 from collections.abc import Callable
-from contextlib import suppress
 from datetime import datetime
 from http import HTTPStatus
 from typing import Any
@@ -13,11 +12,9 @@ import attrs
 from sora.administration.caller import AdministrationCaller
 from sora.administration.cells import list_all_keys, list_domain_services
 from sora.administration.operations.accounts import HASH, choose_password
-from sora.administration.organisations import make_customer, warn_of_new_customer
 from sora.administration.parameters import DOMAIN
 from sora.auth import api_key
 from sora.auth.claims import MASTER_NAME_PATTERN
-from sora.core.errors import Temporary
 from sora.rest.operation import NoParameters, OperationList, RequiredMembers, body, path, query
 from sora.rest.value_kinds import BOOLEAN, DATE_TIME, NETWORK, AuditRule, ValueRole, integer, list_of, text
 from sora.self_service.passwords import PASSWORD, PROTOCOL, check_expiry
@@ -208,8 +205,7 @@ class NewKey:
 async def create_api_key(caller: AdministrationCaller, command: CreateKey) -> NewKey:
     """Create a random API key."""
     check_expiry(command.expires_at, caller.services.now())
-    key, domains = api_key.generate_key(), [] if command.domain is None else [command.domain]
-    await warn_of_new_customer(caller, domains)
+    key = api_key.generate_key()
     await caller.services.store.api_keys.add(
         NewApiKey(
             name=command.name,
@@ -219,9 +215,6 @@ async def create_api_key(caller: AdministrationCaller, command: CreateKey) -> Ne
             expires_at=command.expires_at,
         )
     )
-    # The key is shown only now. If its domain's cell is away, its first call repeats this.
-    with suppress(Temporary):
-        await make_customer(caller, domains)
     return NewKey(command.name, key)
 
 

@@ -12,6 +12,7 @@ from sora.administration.cells import list_domain_services
 from sora.administration.domains import find_organisation
 from sora.administration.operations.quotas import OneDomain, Same
 from sora.administration.organisations import change_terms, create_customer
+from sora.administration.owners import declare_default_owner
 from sora.administration.parameters import DOMAIN, page_size
 from sora.core.errors import NoSuchAccount
 from sora.core.organisation_states import OrganisationState
@@ -118,16 +119,35 @@ class SetOrganisation(OneDomain):
         BOOLEAN, "Its people can neither find each other nor share mailboxes.", Same.AS_BEFORE
     )
     contact: str | Same = body(_CONTACT, "The contact that locked users are shown.", Same.AS_BEFORE)
+    is_customer: bool | None = body(BOOLEAN, "It is a customer; false: it is the operator's own.", None)
     same_owner: bool = body(BOOLEAN, "An organisation whose accounts are all purged keeps its keys and rules.", False)
 
 
 @OPERATIONS.add("PATCH", "/organisations/{domain}", in_domain=False, also_recorded_as=("organisations set",))
 async def set_organisation(caller: AdministrationCaller, command: SetOrganisation) -> CountedOrganisation:
-    """Set the state and the limits of the organisation that has a domain. Other fields stay unchanged.
+    """Set the owner, the state and the limits of the organisation that has a domain. Other fields stay unchanged.
 
-    The state `prepared` or `active` creates the organisation of a new domain.
+    The state `prepared` or `active` makes an unknown domain a new customer.
     """
     terms = {name: value for name, value in attrs.asdict(command).items() if value is not Same.AS_BEFORE}
-    del terms["domain"], terms["same_owner"]
-    await change_terms(caller, command.domain, terms, same_owner=command.same_owner)
+    del terms["domain"], terms["same_owner"], terms["is_customer"]
+    await change_terms(caller, command.domain, terms, same_owner=command.same_owner, is_customer=command.is_customer)
     return await get_organisation(caller, command)
+
+
+@attrs.frozen
+class SetDefaultOwner:
+    is_customer: bool = body(BOOLEAN, "Each domain is a customer; false: it is the operator's own.")
+
+
+@attrs.frozen
+class ChangedOwners:
+    """The domains that have got another owner."""
+
+    domains: tuple[str, ...]
+
+
+@OPERATIONS.add("PUT", "/default-owner", in_domain=False, also_recorded_as=("organisations set-default",))
+async def set_default_owner(caller: AdministrationCaller, command: SetDefaultOwner) -> ChangedOwners:
+    """Set the owner of all domains, also future ones, except those whose owner was named."""
+    return ChangedOwners(tuple(await declare_default_owner(caller, is_customer=command.is_customer)))

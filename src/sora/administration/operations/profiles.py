@@ -7,7 +7,7 @@ from datetime import datetime
 import attrs
 
 from sora.administration.caller import AdministrationCaller
-from sora.administration.cells import list_domain_services
+from sora.administration.cells import list_visible_services
 from sora.administration.operations.accounts import Account, make_account_answer
 from sora.administration.operations.forwards import ReviewedForward, review_forward
 from sora.administration.parameters import OneAccount
@@ -155,7 +155,7 @@ def _make_vacation_answer(vacation: VacationRow) -> ProfileVacation:
 
 async def _list_memberships(caller: AdministrationCaller, row: AccountRow) -> list[ListMembership]:
     memberships = []
-    for services in await list_domain_services(caller, caller.key.domain):
+    for services in await list_visible_services(caller):
         is_elsewhere = services.store is not caller.services.store
         # The closed accounts of other cells are not known here, so their own forwards stay hidden.
         memberships += [

@@ -54,7 +54,7 @@ class ListDeleted(FindDeleted):
     limit: int = query(integer(1, LISTED_MAX), "The maximum number of messages.", PAGE_SIZE_DEFAULT)
 
 
-@OPERATIONS.add("GET", "/accounts/{email}/messages/deleted")
+@OPERATIONS.add("GET", "/accounts/{email}/messages/deleted", reads_mail=True)
 async def list_deleted_messages(caller: AdministrationCaller, command: ListDeleted) -> DeletedMessages:
     """List deleted messages. Use `until` for the next page."""
     row = await caller.find_account(command.email)

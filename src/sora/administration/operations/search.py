@@ -31,7 +31,7 @@ class _AccountReader:
     services: "MailReadingServices"
 
 
-@OPERATIONS.add("GET", "/accounts/{email}/messages")
+@OPERATIONS.add("GET", "/accounts/{email}/messages", reads_mail=True, also_recorded_as=("messages search",))
 async def find_messages(caller: AdministrationCaller, command: SearchAccount) -> Messages:
     """Search the messages of an account, latest first."""
     from sora.mail.mailbox.sharing import MailboxSharing

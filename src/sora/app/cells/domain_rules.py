@@ -5,8 +5,10 @@ from sora.storage.postgres.store import PostgresStore
 
 async def copy_domain_rules(source: PostgresStore, target: PostgresStore, domain: str) -> None:
     """Give the target a domain's owner and rules for signing in. It drops a rule only if it has no such accounts."""
-    if (organisation := await source.domains.find_organisation(domain)) is not None and organisation.is_customer:
-        await target.domains.make_customer(domain)
+    owner, known = [(await store.domains.read_owners([domain]))[domain] for store in (source, target)]
+    declares = owner.is_declared and not known.is_declared
+    if owner != known or declares:
+        await target.domains.set_owner(domain, is_customer=owner.customer is not None, declares=declares)
     is_required = await source.second_factors.is_required(domain)
     if is_required != await target.second_factors.is_required(domain) and (
         is_required or not await target.accounts.count_accounts(domain)

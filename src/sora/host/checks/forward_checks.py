@@ -67,8 +67,11 @@ def _describe_unbound_members(service: ExaminedService, address: str, members: l
         f"{address} knows these members only by address, so they cannot send as it, and the next holder of an address "
         f"gets its mail: {', '.join(members)}"
     )
-    command = service.format_command(shlex.join(["forwards", "add", address, *members]))
-    return make_warning(text, f"remove those that are other people by now, and without them run {command}")
+    remove, add = (
+        service.format_command(shlex.join(["forwards", verb, address, *members])) for verb in ("remove", "add")
+    )
+    step = f"if they are colleagues, and still the same people, enter them anew: run {remove}, and then {add}"
+    return make_warning(text, f"{step}. If they are not, declare their domain a customer")
 
 
 async def _check_targets(service: ExaminedService) -> list[DoctorFinding]:

@@ -69,7 +69,7 @@ class ForwardReviewer:
         # A user's own forward to another domain is meant to be an address.
         if owner is None or not (forward.is_list or forward.members_may_send or owner.kind is AccountKind.LEAVER):
             return []
-        return [one for one in unbound if (holder := await self._find_account(one)) and owner.has_same_owner(holder)]
+        return [one for one in unbound if (row := await self._find_account(one)) and row.customer == owner.customer]
 
     async def _find_account(self, address: str) -> "RecipientRow | None":
         """Return the account of any cell that has an address. A catch-all does not count."""

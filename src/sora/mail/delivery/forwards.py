@@ -163,6 +163,10 @@ class ForwardEditor:
         before = stored.targets if stored else ()
         known = {target.address: target for target in before}
         search = _LoopSearch(self._find_rows, address, account, self._rules.max_forward_depth)
+        # Another spelling does not enter a member anew.
+        people = {one.address.lower(): one.address for one in before if one.is_account}
+        addresses = {one.address.lower() for one in before if not one.is_account}
+        texts = [text if text in known else people.get(text.lower(), text) for text in texts]
         targets = []
         for text in texts:
             if text.startswith(GROUP_PREFIX):
@@ -178,16 +182,18 @@ class ForwardEditor:
                 if group is not None and target == named and seeks_loops:
                     await search.check_target(text, await self._identify_members(group))
             else:
-                target = await self._identify_target(text, known.get(text))
+                # Also a deleted member stays: it may be restored, and the next holder of its address was never added.
+                kept = known.get(text) or (ForwardTarget(text) if text.lower() in addresses else None)
+                target = kept or await self._identify_target(text)
                 await search.check_target(text, [target] if seeks_loops and self._may_see(text) else [])
-                if text not in known and not target.is_account and self._may_see(text):
+                if kept is None and not target.is_account and self._may_see(text):
                     await self._refuse_own_address(text)
-                if target.is_account and target != known.get(text) and not await self._may_bind(address, target):
+                if kept is None and target.is_account and not await self._may_bind(address, target):
                     target = ForwardTarget(target.address)
             targets.append(target)
         # A member may have been renamed to the address of a deleted one. Then the address stands for both.
         wanted = set(texts)
-        targets += [target for target in before if target.is_account and target.address in wanted]
+        targets += [target for target in before if not target.is_group and target.address in wanted]
         return tuple(dict.fromkeys(targets))
 
     async def refuse_loops(self, address: str, account: AccountId) -> None:
@@ -224,13 +230,10 @@ class ForwardEditor:
             ForwardTarget(row.address, row.permanent_id, account=row.account) for row in rows if row.address in members
         ]
 
-    async def _identify_target(self, text: str, known: ForwardTarget | None) -> ForwardTarget:
-        if known is not None and known.is_account:
-            # Also a deleted member: it may be restored, and the next holder of its address was never added.
-            return known
+    async def _identify_target(self, text: str) -> ForwardTarget:
         if self._may_see(text):
-            return await self._look_up_target(text, known)
-        unchecked = known or self._make_outside_target(text)
+            return await self._look_up_target(text, None)
+        unchecked = self._make_outside_target(text)
         found = await self._look_up_target(text, unchecked) if self._may_follow(text) else unchecked
         # Not even the spelling shows whether an account has the address.
         return found if found.address == text else unchecked
@@ -240,19 +243,21 @@ class ForwardEditor:
         if not self._may_follow(target.address):
             return False
         store = await self._choose_store(target.address)
-        if store is self._accounts or target.address.rpartition("@")[2] == owner.rpartition("@")[2]:
-            return True
         (holder,) = await find_holders(store, [target.address])
-        return holder is None or isinstance(holder, AccountMoved) or not holder.is_customer
+        if holder is None or isinstance(holder, AccountMoved):
+            return True
+        is_near = store is self._accounts or holder.address.rpartition("@")[2] == owner.rpartition("@")[2]
+        # The address may be an alias of somebody in another domain.
+        return self._may_follow(holder.address) and (is_near or holder.customer is None)
 
-    async def _look_up_target(self, text: str, known: ForwardTarget | None) -> ForwardTarget:
-        """Return the account that has an address; `known` if there is none."""
+    async def _look_up_target(self, text: str, fallback: ForwardTarget | None) -> ForwardTarget:
+        """Return the account that has an address; `fallback` if there is none."""
         parsed = parse_recipient(text)
         store = await self._choose_store(text)
         # This gives a person of the user directory their account.
         (holder,) = await find_holders(store, [text])
         if holder is not None and not isinstance(holder, AccountMoved) and holder.is_given_up:
-            if known is None:
+            if fallback is None:
                 raise Impossible(describe_undecided_address(text))
         elif holder is not None:
             for name in parsed.account_candidates:
@@ -262,13 +267,12 @@ class ForwardEditor:
                 if name != str(parsed):
                     # Only a catch-all receives it.
                     return ForwardTarget(parsed.full_address)
-                if self._refuses_inherited and known is None and name != location.address:
+                if self._refuses_inherited and fallback is None and name != location.address:
                     await self._refuse_inherited_alias(store, name, location.address)
                 row = None if isinstance(holder, AccountMoved) else holder.account
                 return ForwardTarget(parsed.full_address, location.permanent_id, account=row)
-        if known is not None:
-            # A target that no longer takes mail must not keep others from being added.
-            return known
+        if fallback is not None:
+            return fallback
         if holder is not None or await store.has_domain(parsed.domain):
             raise Impossible(f"no account has the address {text}")
         return self._make_outside_target(text)

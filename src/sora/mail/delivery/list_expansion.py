@@ -232,6 +232,7 @@ class ListExpansion:
             locations = await self._services.accounts.locate_accounts(
                 [one.permanent_id for one in targets if one.permanent_id]
             )
+            unserved = await self._select_unserved_domains([one.address for one in locations.values()], found)
         except Temporary:
             # The queue asks again.
             found.elsewhere += targets
@@ -240,7 +241,18 @@ class ListExpansion:
             if target.permanent_id is None:
                 found.elsewhere.append(target)
             elif (location := locations.get(target.permanent_id)) is not None and not location.is_deleted:
-                (found.elsewhere if location.cell else found.moving).append(target)
+                if location.cell and location.address.rpartition("@")[2] in unserved:
+                    found.outside.append(location.address)
+                else:
+                    (found.elsewhere if location.cell else found.moving).append(target)
+
+    async def _select_unserved_domains(self, members: Sequence[str], found: ExpandedTargets) -> set[str]:
+        """Return those other domains of a forward's members whose mail follows their MX records."""
+        cells = self._services.cells
+        if cells is None or found.owner is None:
+            return set()
+        domains = {member.rpartition("@")[2] for member in members} - {found.owner.address.rpartition("@")[2]}
+        return {one for one in domains if (placement := await cells.find_placement(one)) and not placement.is_served}
 
     async def _sort_target(
         self, target: ForwardTarget, holder: RecipientRow | AccountMoved | None, found: ExpandedTargets
@@ -283,11 +295,11 @@ class ListExpansion:
             return False
         (row,) = await find_holders(self._services.accounts, [location.address])
         if isinstance(row, RecipientRow):
-            return not row.has_same_owner(member)
+            return row.customer != member.customer
         # Linked domains are in one cell.
         cells = self._services.cells
         placement = None if cells is None else await cells.find_placement(location.address.rpartition("@")[2])
-        return member.is_customer or placement is None or placement.is_customer
+        return member.customer is not None or placement is None or placement.is_customer
 
     async def _identify_holder(self, address: str) -> PermanentId | None:
         """Return the account of any cell that receives the mail for an address, unless its domain is not served."""

@@ -34,7 +34,7 @@ _IGNORED_COLUMNS: Final = frozenset(
         # The server changes these by itself.
         *("id", "created_at", "changed_at", "deleted_at", "given_at", "moved_at", "paused_until", "last_used"),
         *("disconnected_at", "sign_in_generation", "addresses_at_leaving", "removed_aliases", "applied"),
-        *("scram", "former_scrams", "moment", "guesses", "guessed_at", "failed_at", "failure"),
+        *("scram", "former_scrams", "moment", "guesses", "guessed_at", "failed_at", "failure", "audit_id"),
         *("storage", "messages", "mailboxes", "counted_at", "storage_elsewhere", "messages_elsewhere"),
     )
 )
@@ -64,7 +64,7 @@ _NAMES: Final = {
 
 # Other organisations come and go with their addresses. The restored database may not have its functions yet.
 _CONDITIONS: Final = {
-    "organisations": "state <> 'active' OR strangers OR num_nonnulls(max_accounts, max_recipients) > 0",
+    "organisations": "state <> 'active' OR is_declared OR strangers OR num_nonnulls(max_accounts, max_recipients) > 0",
 }
 
 _DESCRIBE_COLUMNS: Final = """

@@ -146,16 +146,15 @@ class RecipientRow:
     """Whether other organisations deliver mail for this address here, instead of following its MX record."""
     has_organisation_limit: bool = False
     """Whether its organisation has a sending limit. It may be outdated for an account without a forward."""
-    is_customer: bool = False
-    """Whether its organisation is a customer, and not the operator's own."""
-
-    def has_same_owner(self, other: "RecipientRow") -> bool:
-        """Tell whether two accounts belong to one customer, or both to the operator."""
-        return self.organisation == other.organisation or not (self.is_customer or other.is_customer)
+    customer: str | None = None
+    """The id of the account's owner; None for the operator."""
 
     def is_foreign_target(self, target: "ForwardTarget", holder: "RecipientRow") -> bool:
         """Tell whether a target of this account's forward counts as an outside address."""
-        return not self.has_same_owner(holder) if target.is_account else self.organisation != holder.organisation
+        if self.organisation == holder.organisation:
+            return False
+        reads_elsewhere = not holder.is_served and holder.kind is not AccountKind.LEAVER
+        return not target.is_account or self.customer != holder.customer or reads_elsewhere
 
     @property
     def forwards_mail(self) -> bool:

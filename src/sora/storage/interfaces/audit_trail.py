@@ -3,9 +3,9 @@
 The stores themselves record deleted and moved messages. All other changes are recorded by the code that makes them.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import datetime
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import attrs
 
@@ -23,6 +23,17 @@ UNFINISHED: Final = 102
 """The status of a command that is running, or was killed."""
 PARTLY_DONE: Final = 207
 """The status of a command that could not do all of its work."""
+
+
+@attrs.frozen
+class RecordedOperation:
+    """An operation with the values that it was given."""
+
+    name: str
+    """For administration: its id in the HTTP API, by whichever way it came."""
+    values: Mapping[str, Any]
+    """JSON values, without defaults. A secret or a personal text is null."""
+    status: int | None = None
 
 
 @attrs.define(kw_only=True)
@@ -55,6 +66,11 @@ class AuditEvent:
     detail: str = ""
     status: int | None = None
     """The outcome of a call or a command, as an HTTP status."""
+    operations: Sequence[RecordedOperation] = ()
+    domain: str = ""
+    """The domain of an event without an account, or the caller's domain if its own call was refused."""
+    is_by_owner: bool | None = None
+    """Whether a domain's key or administrator has acted. None: the address in `who` tells."""
 
 
 @attrs.frozen(kw_only=True)
@@ -75,6 +91,10 @@ class PastAuditEvent:
     messages: int
     detail: str
     status: int | None
+    organisation: str | None = None
+    """The permanent id of the organisation at that time."""
+    operations: tuple[RecordedOperation, ...] | None = None
+    """A call has one, and a command any number. None for the records of releases before 1.3."""
 
 
 @attrs.frozen(kw_only=True)
@@ -85,9 +105,9 @@ class AuditQuery:
     """Selects the events with this address, and all events of the account that has it now."""
     domain: str | None = None
     own_domains: list[str] | None = None
-    """Selects what the people, administrators and keys of these domains have done to their present accounts."""
+    """Selects what the people, administrators and keys of these domains have done."""
     own_keys: dict[str, datetime] = attrs.Factory(dict)
-    """The names of these keys, each with the time of its creation."""
+    """For records before 1.3: the names of these keys, each with the time of its creation."""
     hidden_accounts: list[AccountId] | None = None
     who: str | None = None
     action: str | None = None
@@ -118,6 +138,9 @@ class AuditTrail(AuditEventWriter, Protocol):
     def begin_event(self, event: AuditEvent) -> "Deferred[int]":
         """Write the event of a command now, and return its id. An alias in `email` is added to its detail."""
 
+    def add_operations(self, id: int, event: AuditEvent) -> "Deferred[None]":
+        """Give the operations and the organisation of an event to the command that `begin_event` has recorded."""
+
     def end_event(self, id: int, status: int) -> "Deferred[None]":
         """Set the outcome of an event that `begin_event` has written. An outcome is never replaced."""
 
@@ -125,6 +148,9 @@ class AuditTrail(AuditEventWriter, Protocol):
         self, wanted: AuditQuery, *, before: int | None = None, limit: int
     ) -> "Deferred[list[PastAuditEvent]]":
         """Return events with ids below `before`, the latest first."""
+
+    def list_latest_events(self, wanted: AuditQuery, *, limit: int) -> "Deferred[list[PastAuditEvent]]":
+        """Return events by descending time, and beyond `limit` all that have the same time as the last one."""
 
     def expire_events(self, retention: float) -> "Deferred[list[str]]":
         """Delete the events of days that ended more than `retention` seconds ago, and return the dropped tables."""

@@ -1,10 +1,11 @@
 """The storage interface for organisations and their domains."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
 import attrs
 
+from sora.core.ids import PermanentId
 from sora.core.organisation_states import OrganisationState
 
 if TYPE_CHECKING:
@@ -30,7 +31,7 @@ class OrganisationRow:
     is_abandoned: bool
     """Whether it has had accounts, or may have had some before the upgrade, and all are purged."""
     is_customer: bool = attrs.field(default=False, kw_only=True)
-    """Whether the provider has given it terms, or a key or an administrator. Otherwise it is the operator's own."""
+    """Whether it is an owner by itself. Otherwise it is the operator's own."""
     prepared_domains: tuple[str, ...] = attrs.field(default=(), kw_only=True)
     """Further domains that were prepared when they joined, and are not served yet. A server of 1.1 answers None."""
 
@@ -40,15 +41,19 @@ class OrganisationRow:
         return (*self.domains, *self.alias_domains)
 
 
-def have_same_owner(one: OrganisationRow | None, other: OrganisationRow | None) -> bool:
-    """Tell whether two organisations are one customer, or both the operator's. None stands for a new domain."""
-    return len({row.permanent_id if row is not None and row.is_customer else None for row in (one, other)}) == 1
+@attrs.frozen
+class DomainOwner:
+    """The owner of a domain. Two values are equal if the owner is the same."""
+
+    customer: str | None = None
+    """The id of the customer; None for the operator."""
+    state: OrganisationState = attrs.field(default=OrganisationState.ACTIVE, eq=False)
+    is_declared: bool = attrs.field(default=False, eq=False)
 
 
-def describe_foreign_address(address: str, domain: str) -> str:
-    """Return why an account of a domain cannot get an address."""
-    link = f"sora-admin domains link {domain} {address.rpartition('@')[2]}"
-    return f"{address} is outside the organisation of {domain}. If both domains have one owner, run `{link}`"
+def describe_foreign_alias(alias: str, address: str) -> str:
+    """Return the notice that an account gets an alias from another owner."""
+    return f"the alias {alias} is in a domain with another owner than {address}"
 
 
 @attrs.frozen
@@ -82,11 +87,32 @@ class DomainLinkStore(Protocol):
     def create_organisation(self, domain: str, terms: Mapping[str, Any]) -> "Deferred[bool]":
         """Do as `set_terms`, but change nothing and return False if the domain is taken."""
 
-    def make_customer(self, domain: str) -> "Deferred[None]":
-        """Record that a domain's organisation is a customer. Terms, keys and administrators do that by themselves."""
+    def read_owners(self, domains: Collection[str]) -> "Deferred[dict[str, DomainOwner]]":
+        """Return the owner of each domain. An unknown one counts as the operator's."""
 
-    def list_crossing_forwards(self, domain: str, limit: int) -> "Deferred[list[str]]":
-        """Return the addresses of forwards that follow an account into or out of a domain's organisation."""
+    def set_owner(self, domain: str, *, is_customer: bool, declares: bool = True) -> "Deferred[None]":
+        """Make a domain's organisation a customer, or the operator's. Without `declares`, this copies a known fact."""
+
+    def set_default_owner(self, *, is_customer: bool) -> "Deferred[list[str]]":
+        """Set the owner of all undeclared and future domains, and return those that this changes."""
+
+    def is_customer_by_default(self) -> "Deferred[bool | None]":
+        """Return the last choice of `set_default_owner`, if there was one."""
+
+    def list_doubtful_owners(self) -> "Deferred[dict[str, bool]]":
+        """Return a domain of each undeclared organisation that may be a customer, and whether it counts as one."""
+
+    def find_oldest_domain(self, domain: str) -> "Deferred[str | None]":
+        """Return the present name of the domain with which an organisation began, leaving out prepared ones."""
+
+    def list_crossing_members(self, domains: Sequence[str] | None) -> "Deferred[list[tuple[str, str]]]":
+        """Return each forward with each other domain in which it has people, if one side is among `domains`."""
+
+    def list_member_ids(self, domain: str) -> "Deferred[list[PermanentId]]":
+        """Return the people of forwards who were last known in a domain."""
+
+    def release_members(self, domain: str, living: Sequence[PermanentId]) -> "Deferred[list[str]]":
+        """Turn the people of a removed domain, except `living` ones, into addresses. Returns the changed forwards."""
 
     def check_rename(self, former: str, present: str) -> "Deferred[None]":
         """Refuse a rename in another cell that would give keys, administrators or masters of this one more accounts."""

@@ -201,7 +201,7 @@ class DomainResourceTests(CliTestCase):
     def test_further_domain_is_listed_as_prepared_and_only_a_mistyped_one_gets_a_warning(self) -> None:
         self.create()
         for command in (
-            "organisations set example.com --max-accounts 5",
+            "organisations set example.com --owner customer",
             "organisations create brand.example",
             "domains link example.com brand.example --yes",
             f"administrators set --email {USER} --domain example.com --domain brand.example",

@@ -39,6 +39,22 @@ class AuditTests(CliTestCase):
         event = AuditEvent(**{"at": AT, "action": "expunge", "who": "bob", "protocol": "imap", **fields})
         self.successResultOf(self.storage.store.audit_trail.write_events([event]))
 
+    def test_record_of_a_command_has_the_operations_that_it_has_called(self) -> None:
+        self.command("accounts", "update", "--email", USER, "--password", "geheim", "--add-alias", "a@example.com")
+        event = self.events()[0]
+        called = {one["name"]: one["values"] for one in event["operations"]}
+        self.assertEqual((event["action"], called["add_alias"]["alias"]), ("accounts update", "a@example.com"))
+        self.assertEqual(called["update_account"], {"email": USER, "password": None})
+
+    def test_search_by_domain_finds_the_commands_about_its_organisation(self) -> None:
+        self.assertIn("example.com is a customer", self.command("organisations", "set-default", "--owner", "customer"))
+        self.command("organisations", "create", "new.example")
+        shown = json.loads(self.command("organisations", "set", "new.example", "--owner", "operator", "--json"))
+        self.assertFalse(shown["is_customer"])
+        self.assertEqual(
+            [one["organisation"] for one in self.events("--domain", "new.example")], [shown["permanent_id"]] * 2
+        )
+
     def test_admin_changes_are_audited_without_secrets(self) -> None:
         self.command("accounts", "update", "--email", USER, "--password", "geheim", "--add-alias", "a@example.com")
         self.command("accounts", "list")

@@ -373,7 +373,7 @@ class SecondDomainCase(ForwardingCase):
 class OperatorsDomainTests(SecondDomainCase):
     def test_namesake_of_a_deleted_member_gets_nothing_even_if_the_domain_becomes_a_customer(self) -> None:
         self.replace_account(self.zoe)
-        self.successResultOf(self.store.domains.make_customer("other.example"))
+        self.successResultOf(self.store.domains.set_owner("other.example", is_customer=True))
         self.assertEqual(self.deliver_to_list(), ([1, 0], []))
 
     def test_leaver_gets_no_copy(self) -> None:
@@ -388,14 +388,14 @@ class OperatorsDomainTests(SecondDomainCase):
     def test_member_sends_as_the_list_until_a_domain_becomes_a_customer(self) -> None:
         self.forward(INFO, self.zoe, members_may_send=True)
         self.assertTrue(self.successResultOf(find_own_addresses(self.store.accounts, self.ids[self.zoe], [INFO])))
-        self.successResultOf(self.store.domains.make_customer("example.org"))
+        self.successResultOf(self.store.domains.set_owner("example.org", is_customer=True))
         self.assertFalse(self.successResultOf(find_own_addresses(self.store.accounts, self.ids[self.zoe], [INFO])))
 
 
 class OtherOrganisationTests(SecondDomainCase):
     def setUp(self) -> None:
         super().setUp()
-        self.successResultOf(self.store.domains.make_customer("other.example"))
+        self.successResultOf(self.store.domains.set_owner("other.example", is_customer=True))
 
     def test_copy_goes_to_the_present_holder_of_the_address(self) -> None:
         self.replace_account(self.zoe)

@@ -162,10 +162,8 @@ class ApiTestCase(unittest.SynchronousTestCase):
         self.calls = self.make_calls()
         self.factory.adopt(self.calls, self.factory.connection_limits)
 
-    def add_earlier_alias(self, address: str, alias: str) -> None:
-        """Give an account an alias as if that were from before its domain became a customer's."""
-        insert = "INSERT INTO addresses (address, account_id, is_primary) SELECT %s, account_id, false FROM addresses"
-        self.store.sql(f"SET sora.is_moving = on; {insert} WHERE address = %s; RESET sora.is_moving", (alias, address))
+    def add_alias(self, address: str, alias: str) -> None:
+        self.call_ok("PUT", f"/accounts/{address}/aliases/{alias}")
 
     def key(self, name: str, access: ApiKeyAccess = ApiKeyAccess.WRITE, domain: str | None = None) -> str:
         """Create an API key and return its secret, which equals its name."""

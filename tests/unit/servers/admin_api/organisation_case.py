@@ -39,6 +39,7 @@ class OrganisationCase(PeopleTestCase):
         self.change_services(configured=EnabledFeatures((), {"shared_mailboxes": True}))
         self.ids = {address: self.create(address)["account_id"] for address in (ANN, BOB, ZOE)}
         self.key("firm", domain="firm.example")
+        self.successResultOf(self.store.domains.set_owner("firm.example", is_customer=True))
 
     def create(self, address: str, **given: Any) -> Any:
         return self.call_ok("POST", "/accounts", {"email": address}, **given)

@@ -56,7 +56,7 @@ class RetiredDomainTests(ApiTestCase):
         self.assertEqual(self.call_ok("POST", "/domains/example.net/mailboxes", {"name": "Team"})["name"], "Team")
 
     def test_domain_is_not_retired_while_a_deleted_account_can_be_restored_into_it(self) -> None:
-        self.add_earlier_alias("ann@example.org", "ann@example.net")
+        self.add_alias("ann@example.org", "ann@example.net")
         self.call_ok("POST", "/accounts", {"email": "near@example.network"})
         for email in ("near@example.network", "old@example.net", "ann@example.org"):
             self.call_ok("DELETE", f"/accounts/{email}")

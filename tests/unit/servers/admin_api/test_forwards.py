@@ -136,6 +136,7 @@ class ForwardOperationTests(ApiTestCase):
         bob = self.call_ok("POST", "/accounts", {"email": "bob@two.example"})
         self.call_ok("PUT", "/domains/example.org/links/two.example")
         self.key("tenant", domain="example.org")
+        self.put(INFO, "bob@two.example")
         self.call_ok("PUT", f"/forwards/{INFO}", {"targets": ["bob@two.example"]}, key="tenant")
         self.assertEqual(self.list_members(), [bob["account_id"]])
         self.call_ok("DELETE", "/accounts/bob@two.example")

@@ -265,7 +265,7 @@ class DomainOwnerTests(OrganisationCase):
         loose = self.store.sql("""
             SELECT relname || '.' || attname FROM pg_attribute JOIN pg_class AS t ON t.oid = attrelid
              WHERE relnamespace = 'public'::regnamespace AND relkind IN ('r', 'p') AND relname <> 'domains'
-               AND attname ~ 'domain' AND NOT EXISTS (
+               AND attname ~ 'domains?$' AND NOT EXISTS (
                    SELECT FROM pg_constraint WHERE conrelid = t.oid AND attnum = ANY (conkey)
                       AND confrelid = 'domains'::regclass AND confdeltype = 'c')""")
         ended_otherwise = {

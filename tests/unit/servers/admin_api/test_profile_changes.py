@@ -277,8 +277,8 @@ class DomainLimitTests(ProfileCase):
         self.call_ok("POST", "/accounts", {"email": BOSS})
         self.call_ok("PUT", f"/administrators/{BOSS}", {"everything": True})
         self.change(BOSS, targets=[ANN], shares=[{"identifier": ANN, "mailbox": "Sent", "rights": "read"}])
-        self.add_earlier_alias(ANN, "ann@example.com")
-        self.add_earlier_alias(FOREIGN, "zoe@example.org")
+        self.add_alias(ANN, "ann@example.com")
+        self.add_alias(FOREIGN, "zoe@example.org")
 
     def test_key_for_a_domain_changes_every_setting_within_it(self) -> None:
         self.call_ok("PATCH", f"/profiles/{ANN}", EVERYTHING, key="tenant")
@@ -312,7 +312,7 @@ class DomainLimitTests(ProfileCase):
 
     def test_profile_leaves_out_the_lists_and_mailboxes_of_other_domains_and_of_superiors(self) -> None:
         whole, limited = self.read(), self.read(key="tenant")
-        self.assertEqual((len(whole["lists"]), len(whole["received_shares"])), (1, 1))
+        self.assertEqual((len(whole["lists"]), len(whole["received_shares"])), (2, 1))
         self.assertEqual((limited["lists"], limited["received_shares"]), ([], []))
 
     def test_search_by_name_stays_within_the_domain_and_has_pages(self) -> None:

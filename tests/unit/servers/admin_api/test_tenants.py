@@ -95,7 +95,7 @@ class TenantTests(ApiTestCase):
         self.assertNotIn("b@one.example", json.dumps(self.call_ok("GET", "/accounts")))
 
     def test_api_key_limited_to_a_domain_cannot_remove_an_alias_in_another_domain(self) -> None:
-        self.add_earlier_alias("own@two.example", "own@one.example")
+        self.add_alias("own@two.example", "own@one.example")
         self.refused(403, "DELETE", "/accounts/own@two.example/aliases/own@one.example", key="tenant")
         self.refused(403, "DELETE", "/credentials/own@one.example", key="tenant")
 

@@ -1,12 +1,13 @@
 """Organisations and their domains in PostgreSQL. `functions/organisations.sql` and `domains.sql` have their rules."""
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 
 from sora.aio import returns_deferred
 from sora.core.events import EVERYONE_FEED_ID
-from sora.storage.interfaces.domains import AccountCounts, OrganisationRow
+from sora.core.ids import PermanentId
+from sora.storage.interfaces.domains import AccountCounts, DomainOwner, OrganisationRow
 from sora.storage.postgres.answer_cache import AnswerCache
 from sora.storage.postgres.audit_trail import PostgresAuditTrail
 from sora.storage.postgres.connection.database_client import DatabaseClient
@@ -35,12 +36,40 @@ SELECT CASE WHEN f.is_list THEN 'list' ELSE x.kind END, count(*)
 """)
 _SET_TERMS: Final = SqlStatement("SELECT set_organisation_terms(%(domain)s, %(terms)s::text::jsonb, %(ends)s)::text")
 _CREATE: Final = SqlStatement("SELECT create_organisation(%(domain)s, %(terms)s::text::jsonb)")
-_CROSSING: Final = SqlStatement("SELECT address FROM list_crossing_forwards(%(domain)s) ORDER BY 1 LIMIT %(limit)s")
+_OWNERS: Final = SqlStatement("""
+SELECT d.domain, owner_of(o.id, o.is_customer)::text, o.state, o.is_declared
+  FROM domains AS d JOIN organisations AS o ON o.id = d.organisation_id WHERE d.domain = ANY (%(domains)s::text[])
+""")
+_DEFAULT_OWNER: Final = SqlStatement("SELECT is_customer_by_default()")
+# The owner of a server's only organisation makes no difference.
+_DOUBTFUL_OWNERS: Final = SqlStatement("""
+SELECT min(d.domain), o.is_customer FROM organisations AS o JOIN domains AS d ON d.organisation_id = o.id
+ WHERE NOT o.is_declared AND d.main_domain IS NULL AND is_customer_by_default() IS NULL
+   AND ((SELECT count(*) FROM organisations) > 1 OR EXISTS (SELECT FROM own_cell))
+   AND (o.is_customer OR o.id IN (SELECT organisation_id FROM api_keys JOIN domains USING (domain)) OR o.id IN (
+        SELECT (array_agg(organisation_id))[1]
+          FROM administrators AS a CROSS JOIN unnest(a.domains) AS name JOIN domains ON domain = name
+         GROUP BY a.account_id HAVING count(DISTINCT organisation_id) = 1))
+ GROUP BY o.id ORDER BY 1
+""")
+_OLDEST_DOMAIN: Final = SqlStatement("""
+SELECT coalesce(main_domain, domain) FROM domains
+ WHERE organisation_id = (SELECT id FROM find_organisation(%(domain)s)) AND NOT is_prepared
+ ORDER BY owned_since, 1 LIMIT 1
+""")
+_CROSSING: Final = SqlStatement("""
+SELECT DISTINCT list, domain FROM list_forward_people()
+ WHERE domain <> split_part(list, '@', 2) AND NOT is_deleted
+   AND coalesce(ARRAY[domain, split_part(list, '@', 2)] && %(domains)s::text[], true)
+""")
+_MEMBER_IDS: Final = SqlStatement(
+    "SELECT DISTINCT member::text FROM list_forward_people() WHERE domain = %(domain)s AND member IS NOT NULL"
+)
+_RELEASE_MEMBERS: Final = SqlStatement("SELECT DISTINCT release_domain_members(%(domain)s, %(living)s::text[]::uuid[])")
 _CHECK_RENAME: Final = SqlStatement("SELECT refuse_change(list_widened_rights(%(former)s, %(present)s))::text")
 _FOLLOW_RENAME: Final = """
 SET LOCAL sora.is_moving = on;
-SELECT make_customer(%(present)s) FROM find_organisation(%(former)s) WHERE is_customer;
-SELECT provide_organisation(%(present)s) FROM find_organisation(%(former)s);
+SELECT set_owner(%(present)s, is_customer, is_declared) FROM find_organisation(%(former)s);
 SELECT pass_on_domain_settings(%(former)s, %(present)s)
 """
 _KEEP_OWNER: Final = SqlStatement("""
@@ -116,12 +145,44 @@ class PostgresDomainLinks(SqlStore):
         return bool(is_created)
 
     @returns_deferred
-    async def make_customer(self, domain: str) -> None:
-        await self._database.call("make_customer", {"of_domain": domain})
+    async def read_owners(self, domains: Collection[str]) -> dict[str, DomainOwner]:
+        rows = await self._database.fetch(_OWNERS, {"domains": list(domains)})
+        return dict.fromkeys(domains, DomainOwner()) | {name: make_value(DomainOwner, row) for name, *row in rows}
 
     @returns_deferred
-    async def list_crossing_forwards(self, domain: str, limit: int) -> list[str]:
-        return [address for (address,) in await self._database.fetch(_CROSSING, {"domain": domain, "limit": limit})]
+    async def set_owner(self, domain: str, *, is_customer: bool, declares: bool = True) -> None:
+        await self._database.call("set_owner", {"of_domain": domain, "as_customer": is_customer, "declares": declares})
+
+    @returns_deferred
+    async def set_default_owner(self, *, is_customer: bool) -> list[str]:
+        return [domain for (domain,) in await self._database.call("set_default_owner", {"as_customer": is_customer})]
+
+    @returns_deferred
+    async def is_customer_by_default(self) -> bool | None:
+        [(is_customer,)] = await self._database.fetch(_DEFAULT_OWNER)
+        return None if is_customer is None else bool(is_customer)
+
+    @returns_deferred
+    async def list_doubtful_owners(self) -> dict[str, bool]:
+        return dict(await self._database.fetch(_DOUBTFUL_OWNERS))
+
+    @returns_deferred
+    async def find_oldest_domain(self, domain: str) -> str | None:
+        return next((name for (name,) in await self._database.fetch(_OLDEST_DOMAIN, {"domain": domain})), None)
+
+    @returns_deferred
+    async def list_crossing_members(self, domains: Sequence[str] | None) -> list[tuple[str, str]]:
+        rows = await self._database.fetch(_CROSSING, {"domains": None if domains is None else list(domains)})
+        return [(forward, domain) for forward, domain in rows]
+
+    @returns_deferred
+    async def list_member_ids(self, domain: str) -> list[PermanentId]:
+        return [member for (member,) in await self._database.fetch(_MEMBER_IDS, {"domain": domain})]
+
+    @returns_deferred
+    async def release_members(self, domain: str, living: Sequence[PermanentId]) -> list[str]:
+        rows = await self._database.change(_RELEASE_MEMBERS, {"domain": domain, "living": list(living)})
+        return [forward for (forward,) in rows]
 
     @returns_deferred
     async def check_rename(self, former: str, present: str) -> None:

@@ -217,7 +217,7 @@ class RecipientColumns(NamedTuple):
     organisation_state: str | None
     address_state: str | None
     has_organisation_limit: bool
-    is_customer: bool | None
+    customer: str | None
     is_prepared: bool | None
     is_moved: bool | None
 
@@ -232,7 +232,7 @@ SELECT {asked} AS asked, x.id AS account, p.address, x.status, b.id AS inbox, s.
        x.refuses_mail AND x.status = 'suspended' AS refuses_mail, o.id::text AS organisation,
        o.state AS organisation_state,
        CASE WHEN a.is_primary THEN o.state ELSE (SELECT state FROM find_organisation(a.address)) END AS address_state,
-       o.max_recipients IS NOT NULL AS has_organisation_limit, o.is_customer,
+       o.max_recipients IS NOT NULL AS has_organisation_limit, owner_of(o.id, o.is_customer)::text AS customer,
        (SELECT is_prepared FROM domains WHERE domain = split_part({asked}, '@', 2) COLLATE "C"), {is_moved} AS is_moved
   FROM addresses AS a
   JOIN accounts AS x ON x.id = a.account_id
@@ -244,7 +244,7 @@ SELECT {asked} AS asked, x.id AS account, p.address, x.status, b.id AS inbox, s.
  WHERE a.address {named} AND x.status <> 'deleted'
  UNION ALL
 SELECT {asked}, 0, address, 'active', 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, '', true, 'person',
-       false, false, NULL, NULL, NULL, false, false, false, NULL::boolean
+       false, false, NULL, NULL, NULL, false, NULL, false, NULL::boolean
   FROM awaited_addresses AS w
  WHERE w.address {named}
    AND NOT EXISTS (SELECT FROM addresses JOIN mailboxes USING (account_id) WHERE address = w.address AND name = 'INBOX')
@@ -278,6 +278,6 @@ def make_recipient(row: RecipientColumns) -> RecipientRow:
         organisation=row.organisation,
         organisation_state=state,
         is_served=address_rules.is_served and not row.is_prepared,
-        is_customer=bool(row.is_customer),
+        customer=row.customer,
         has_organisation_limit=row.has_organisation_limit,
     )

@@ -86,9 +86,16 @@ class CellDomains(PostgresDomainLinks):
             return await super().create_organisation(domain, terms)
 
     @returns_deferred
-    async def make_customer(self, domain: str) -> None:
+    async def set_owner(self, domain: str, *, is_customer: bool, declares: bool = True) -> None:
         async with self._report_change(domain):
-            await super().make_customer(domain)
+            await super().set_owner(domain, is_customer=is_customer, declares=declares)
+
+    @returns_deferred
+    async def set_default_owner(self, *, is_customer: bool) -> list[str]:
+        changed = await super().set_default_owner(is_customer=is_customer)
+        with suppress(Temporary):
+            await report_domains(self._cell, self._database, self._directory)
+        return changed
 
     @returns_deferred
     async def link_domains(self, domain: str, other: str) -> None:

@@ -127,9 +127,9 @@ class CellAccounts(PostgresAccounts):
         """Raise `Impossible` for an alias in a domain that only its own cell can give addresses."""
         for domain, alias in {alias.rpartition("@")[2]: alias for alias in aliases}.items():
             placement = await self._directory.find_placement(domain)
-            is_closed = placement is not None and (placement.is_customer or placement.has_other_names)
+            is_closed = placement is not None and (placement.has_other_names or not placement.is_served)
             if placement is not None and is_closed and self._cell not in (placement.home, *placement.cells):
-                raise Impossible(f"{alias} is outside the organisation of the account, and in another cell")
+                raise Impossible(f"{alias} is in another cell, and its domain is not served or has alias domains")
 
     async def _check_not_moved_away(self, address: str, permanent_id: PermanentId) -> None:
         """Raise `AccountExists` if the cell has the left rows of an account that nobody has deleted since."""

@@ -63,9 +63,11 @@ SELECT s.id, now() + make_interval(secs => %(delay)s::float8) AS send_at,
 _STOPPED_ORGANISATION: Final = f"""
 FROM find_organisation(domain_of(%(account)s)) WHERE state NOT IN {format_states(lambda rules: rules.sends_mail)}
 """
-_REFUSE_STOPPED: Final = (
-    f"SELECT refuse_change('no mail leaves an organisation that is ' || state) {_STOPPED_ORGANISATION}"
-)
+_REFUSE_STOPPED: Final = f"""
+SELECT refuse_change('no mail leaves an organisation that is ' || state) {_STOPPED_ORGANISATION} UNION ALL
+SELECT refuse_change('mail cannot be sent from ' || domain || ' until the provider activates it')
+  FROM domains WHERE domain = lower(split_part(%(sender)s, '@', -1)) AND is_prepared
+"""
 _COUNT: Final = SqlStatement(f"""
 SELECT count_recipients(id, %(messages)s::bigint[], %(hourly_max)s) FROM accounts
  WHERE id = %(account)s AND status || ' ' || kind = ANY (%(states)s::text[])
@@ -117,7 +119,8 @@ class PostgresSubmissions:
     async def submit(self, submission: NewSubmission, *, hourly_max: int) -> QueuedSubmission:
         filing = submission.filing
         mailboxes = filing.mailboxes
-        before: list[tuple[str, dict[str, Any]]] = [(_REFUSE_STOPPED, {"account": submission.account})]
+        origin = {"account": submission.account, "sender": clean_text(submission.sender)}
+        before: list[tuple[str, dict[str, Any]]] = [(_REFUSE_STOPPED, origin)]
         if locked := {*mailboxes, *(basis.mailbox for basis in submission.basis)}:
             before.append((_LOCK_MAILBOXES, {"mailboxes": format_integers(locked)}))
         for basis in submission.basis:

@@ -180,6 +180,12 @@ class RefusalTests(SendingTestCase):
         self.assertEqual(found["type"], "forbiddenToSend")
         self.assertIn("prepared", found["description"])
 
+    def test_jmap_submission_from_a_prepared_further_domain_is_refused_at_once(self) -> None:
+        self.store.sql("UPDATE domains SET is_prepared = true")
+        found = self.refused()
+        self.assertEqual(found["type"], "forbiddenToSend")
+        self.assertIn("until the provider activates it", found["description"])
+
     def test_jmap_submission_fails_if_no_relay_is_configured_and_names_the_missing_setting(self) -> None:
         self.jmap = attrs.evolve(self.jmap, has_relay=False)
         self.make_responder()

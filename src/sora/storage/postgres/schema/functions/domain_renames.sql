@@ -113,12 +113,13 @@ CREATE OR REPLACE FUNCTION pass_on_domain_settings(former text, present text) RE
     INSERT INTO second_factor_domains SELECT present FROM second_factor_domains WHERE domain = former ON CONFLICT DO NOTHING;
     INSERT INTO passwordless_domains SELECT present FROM passwordless_domains WHERE domain = former ON CONFLICT DO NOTHING;
     UPDATE domain_quotas SET domain = present WHERE domain = former AND present NOT IN (SELECT domain FROM domain_quotas);
+    UPDATE domains AS d SET audit_id = o.audit_id FROM domains AS o WHERE (d.domain, o.domain) IN ((former, present), (present, former));
     UPDATE api_keys SET domain = present WHERE domain = former;
     UPDATE administrators SET domains = array_remove(array_remove(domains, former), present) || present WHERE former = ANY (domains);
     UPDATE masters SET domains = array_remove(array_remove(domains, former), present) || present WHERE former = ANY (domains);
 $$;
 COMMENT ON FUNCTION pass_on_domain_settings IS
-    'Give the rules, quota, administrators, keys and masters of a domain to one that has no accounts yet.';
+    'Give the rules, quota, administrators, keys, masters and audit log of a domain to one that has no accounts yet.';
 
 CREATE OR REPLACE FUNCTION rename_domain(former text, present text) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE

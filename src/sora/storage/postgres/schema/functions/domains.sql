@@ -172,15 +172,23 @@ CREATE OR REPLACE FUNCTION link_domains(one text, other text) RETURNS void LANGU
 DECLARE
     kept organisations;
     joining organisations;
+    is_unclaimed boolean;
 BEGIN
     PERFORM begin_domain_change(ARRAY[one, other]);
     kept := provide_organisation(one);
     joining := provide_organisation(other);
-    IF NOT (has_terms(kept) OR has_addresses(kept.id)) THEN
+    IF NOT (has_terms(kept) OR has_addresses(kept.id) OR kept.is_declared AND NOT has_addresses(joining.id)) THEN
         kept := joining;
         joining := provide_organisation(one);
     END IF;
-    IF joining.state = 'prepared' AND kept.state IN ('active', 'locked') THEN
+    is_unclaimed := joining.id <> kept.id AND NOT (joining.is_declared OR has_terms(joining) OR has_addresses(joining.id));
+    IF is_unclaimed THEN
+        joining.is_customer := kept.is_customer;
+        -- Nobody has checked that the customer owns this name.
+        UPDATE domains SET is_prepared = true
+         WHERE organisation_id = joining.id AND kept.state <> 'prepared'
+           AND kept.is_customer AND (kept.is_declared OR is_customer_by_default());
+    ELSIF joining.state = 'prepared' AND kept.state IN ('active', 'locked') THEN
         UPDATE domains SET is_prepared = true WHERE organisation_id = joining.id;
         joining.state := kept.state;
     END IF;
@@ -189,22 +197,23 @@ BEGIN
             '%s and %s differ in their state, or in whether their people are strangers: see `sora-admin organisations`', one, other));
     END IF;
     UPDATE organisations
-       SET is_customer = is_customer OR joining.is_customer, max_accounts = coalesce(max_accounts, joining.max_accounts),
+       SET is_customer = is_customer OR joining.is_customer,
+           is_declared = is_declared AND is_customer >= joining.is_customer OR joining.is_declared AND joining.is_customer >= is_customer,
+           max_accounts = coalesce(max_accounts, joining.max_accounts),
            max_recipients = coalesce(max_recipients, joining.max_recipients), contact = coalesce(nullif(contact, ''), joining.contact)
      WHERE id = kept.id;
     UPDATE domains SET organisation_id = kept.id WHERE organisation_id = joining.id;
     PERFORM delete_unused_organisation(joining.id);
     PERFORM release_crossing_forwards(one) WHERE kept.is_customer <> joining.is_customer;
-    PERFORM make_customer(one) FROM administrators AS a WHERE a.domains <@ (SELECT list_organisation_domains(one)) LIMIT 1;
     PERFORM announce_organisation(list_organisation_domains(one));
 END $$;
 COMMENT ON FUNCTION link_domains IS 'Join the organisations of two domains. That of the first one stays, unless it is unused.';
 
 CREATE OR REPLACE FUNCTION separate_domain(leaving text) RETURNS void LANGUAGE sql AS $$
     WITH made AS (
-        INSERT INTO organisations (state, max_accounts, max_recipients, strangers, contact, is_customer)
+        INSERT INTO organisations (state, max_accounts, max_recipients, strangers, contact, is_customer, is_declared)
         SELECT CASE WHEN d.is_prepared AND state = 'active' THEN 'prepared' ELSE state END,
-               max_accounts, max_recipients, strangers, contact, is_customer
+               max_accounts, max_recipients, strangers, contact, is_customer, is_declared
           FROM find_organisation(leaving), domains AS d WHERE d.domain = leaving RETURNING id, state
     )
     UPDATE domains SET organisation_id = made.id, is_prepared = is_prepared AND made.state <> 'prepared'

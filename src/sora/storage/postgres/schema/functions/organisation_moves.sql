@@ -21,20 +21,23 @@ $$;
 COMMENT ON FUNCTION refuse_moving_domains IS 'Raise an error if one of some domains is being moved.';
 
 CREATE OR REPLACE FUNCTION export_organisation(of_domain text) RETURNS jsonb LANGUAGE sql STABLE AS $$
-    SELECT to_jsonb(o) || jsonb_build_object('domains', (SELECT jsonb_agg(d ORDER BY domain) FROM domains AS d WHERE organisation_id = o.id))
+    SELECT to_jsonb(o) || jsonb_build_object('domains', (
+           SELECT jsonb_agg(to_jsonb(d) - 'audit_id' ORDER BY domain) FROM domains AS d WHERE organisation_id = o.id))
       FROM find_organisation(of_domain) AS o
 $$;
 COMMENT ON FUNCTION export_organisation IS 'Return the record of a domain''s organisation with its domains; NULL if it has none.';
 
 CREATE OR REPLACE FUNCTION detach_domain(name text) RETURNS void LANGUAGE sql AS $$
-    WITH made AS (INSERT INTO organisations (is_customer) SELECT is_customer FROM find_organisation(name) RETURNING id)
+    WITH made AS (
+        INSERT INTO organisations (is_customer, is_declared) SELECT is_customer, is_declared FROM find_organisation(name) RETURNING id
+    )
     UPDATE domains SET organisation_id = made.id, main_domain = NULL, is_prepared = false FROM made WHERE domain = name
 $$;
 COMMENT ON FUNCTION detach_domain IS 'Leave a domain without terms, links and main domain. Its row stays for the keys that name it.';
 
 CREATE OR REPLACE FUNCTION adopt_organisation(given jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    wanted constant organisations := jsonb_populate_record(NULL::organisations, given);
+    wanted constant organisations := jsonb_populate_record(NULL::organisations, '{"is_declared": false}' || given);
     names constant text[] := ARRAY(SELECT d ->> 'domain' FROM jsonb_array_elements(given -> 'domains') AS d);
     former uuid[];
 BEGIN
@@ -47,8 +50,10 @@ BEGIN
     PERFORM detach_domain(domain) FROM domains WHERE organisation_id = wanted.id AND domain <> ALL (names);
     INSERT INTO organisations SELECT wanted.* ON CONFLICT (id) DO UPDATE
        SET state = wanted.state, max_accounts = wanted.max_accounts, max_recipients = wanted.max_recipients,
-           strangers = wanted.strangers, contact = wanted.contact, is_customer = wanted.is_customer;
-    INSERT INTO domains SELECT * FROM jsonb_populate_recordset(NULL::domains, given -> 'domains') ON CONFLICT (domain) DO UPDATE
+           strangers = wanted.strangers, contact = wanted.contact, is_customer = wanted.is_customer, is_declared = wanted.is_declared;
+    INSERT INTO domains (domain, organisation_id, main_domain, owned_since, has_had_addresses, is_prepared)
+    SELECT domain, organisation_id, main_domain, owned_since, has_had_addresses, is_prepared
+      FROM jsonb_populate_recordset(NULL::domains, given -> 'domains') ON CONFLICT (domain) DO UPDATE
        SET organisation_id = wanted.id, main_domain = excluded.main_domain, owned_since = excluded.owned_since,
            has_had_addresses = excluded.has_had_addresses, is_prepared = excluded.is_prepared;
     PERFORM delete_unused_organisation(id) FROM unnest(former) AS id;

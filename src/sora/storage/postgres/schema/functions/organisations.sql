@@ -7,12 +7,6 @@ $$;
 COMMENT ON FUNCTION find_organisation IS
     'Answer "whose is this?" for a domain, an address or a group. An account belongs where its primary address does.';
 
-CREATE OR REPLACE FUNCTION have_same_owner(one text, other text) RETURNS boolean LANGUAGE sql STABLE AS $$
-    SELECT (SELECT id FROM find_organisation(one) WHERE is_customer)
-           IS NOT DISTINCT FROM (SELECT id FROM find_organisation(other) WHERE is_customer)
-$$;
-COMMENT ON FUNCTION have_same_owner IS 'Return whether two domains or addresses belong to one customer, or both to the operator.';
-
 CREATE OR REPLACE FUNCTION has_terms(o organisations) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
     SELECT o.state <> 'active' OR o.max_accounts IS NOT NULL OR o.max_recipients IS NOT NULL OR o.strangers OR o.contact <> ''
 $$;
@@ -60,52 +54,12 @@ BEGIN
             INSERT INTO domains (domain, organisation_id) VALUES (of_domain, gen_random_uuid())
                 ON CONFLICT DO NOTHING RETURNING organisation_id
         )
-        INSERT INTO organisations (id) TABLE added;
+        INSERT INTO organisations (id, is_customer) SELECT organisation_id, is_customer_by_default() IS TRUE FROM added;
         SELECT * INTO owner FROM find_organisation(of_domain);
     END IF;
     RETURN owner;
 END $$;
 COMMENT ON FUNCTION provide_organisation IS 'Return the organisation of a domain. A new domain gets one of its own.';
-
-CREATE OR REPLACE FUNCTION list_crossing_forwards(of_domain text) RETURNS TABLE (account_id bigint, address text, is_here boolean)
-LANGUAGE sql STABLE AS $$
-    SELECT f.account_id, o.address,
-           bool_and(m.address IS NOT NULL OR split_part(t.address, '@', 2) = split_part(o.address, '@', 2))
-           OR NOT EXISTS (SELECT FROM own_cell)
-      FROM (SELECT list_organisation_domains(of_domain) OFFSET 0) AS own (domains), forwards AS f
-      JOIN addresses AS o ON o.account_id = f.account_id AND o.is_primary
-     CROSS JOIN unnest(f.addresses, f.members) AS t (address, number)
-      LEFT JOIN accounts AS x ON x.permanent_id = (f.member_ids ->> t.number::text)::uuid
-      LEFT JOIN addresses AS m ON m.account_id = coalesce(x.id, t.number) AND m.is_primary
-                              AND m.account_id NOT IN (SELECT k.account_id FROM absent_accounts AS k)
-     WHERE t.number <> 0 AND f.account_id NOT IN (SELECT k.account_id FROM held_accounts AS k)
-     GROUP BY f.account_id, o.address
-    HAVING bool_or((split_part(o.address, '@', 2) = ANY (own.domains))
-                   <> (split_part(coalesce(m.address, t.address), '@', 2) = ANY (own.domains)))
-$$;
-COMMENT ON FUNCTION list_crossing_forwards IS
-    'Return the forwards that follow an account into or out of an organisation. is_here: this cell knows their present addresses.';
-
-CREATE OR REPLACE FUNCTION release_crossing_forwards(of_domain text) RETURNS void LANGUAGE sql AS $$
-    UPDATE forwards SET addresses = addresses
-     WHERE account_id IN (SELECT account_id FROM list_crossing_forwards(of_domain) WHERE is_here)
-$$;
-COMMENT ON FUNCTION release_crossing_forwards IS
-    'Run `release_foreign_targets` after a domain has got another owner. The job `hand_overs` does that across cells.';
-
-CREATE OR REPLACE FUNCTION make_customer(of_domain text) RETURNS void LANGUAGE plpgsql AS $$
-DECLARE
-    owner constant organisations := provide_organisation(of_domain);
-    first text;
-BEGIN
-    IF NOT owner.is_customer THEN
-        UPDATE organisations SET is_customer = true WHERE id = owner.id;
-        SELECT coalesce(main_domain, domain) INTO first FROM domains WHERE domain = of_domain;
-        PERFORM release_crossing_forwards(first) WHERE has_addresses(owner.id);
-        PERFORM announce_domain_accounts(domain) FROM domains WHERE organisation_id = owner.id;
-    END IF;
-END $$;
-COMMENT ON FUNCTION make_customer IS 'Record the decision that a domain''s organisation is not the operator''s own.';
 
 CREATE OR REPLACE FUNCTION provide_named_domains() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
@@ -114,17 +68,9 @@ BEGIN
     ELSIF NEW.domain IS NOT NULL THEN
         PERFORM provide_organisation(NEW.domain);
     END IF;
-    IF current_setting('sora.is_moving', true) = 'on' THEN
-        RETURN NEW;
-    ELSIF TG_TABLE_NAME = 'api_keys' THEN
-        PERFORM make_customer(NEW.domain) WHERE NEW.domain IS NOT NULL;
-    ELSIF TG_TABLE_NAME = 'administrators' THEN
-        PERFORM make_customer(min(domain)) FROM domains WHERE domain = ANY (NEW.domains) HAVING count(DISTINCT organisation_id) = 1;
-    END IF;
     RETURN NEW;
 END $$;
-COMMENT ON FUNCTION provide_named_domains IS
-    'Give each domain that a new row names an organisation. A key or an administrator of its own makes that a customer.';
+COMMENT ON FUNCTION provide_named_domains IS 'Give each domain that a new row names an organisation.';
 
 CREATE OR REPLACE FUNCTION admit_address(given addresses) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -152,23 +98,30 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION admit_address IS 'Refuse a new address that the terms of its organisation do not allow.';
 
+CREATE OR REPLACE FUNCTION admit_alias(alias_domain text, own_domain text) RETURNS void LANGUAGE sql AS $$
+    SELECT refuse_change(format('%s is only prepared, and has another owner than %s: activate it, or link the two', alias_domain, own_domain))
+      FROM domains AS d, find_organisation(alias_domain) AS o
+     WHERE d.domain = alias_domain AND (d.is_prepared OR o.state = 'prepared') AND NOT have_same_owner(alias_domain, own_domain);
+    SELECT refuse_change(format(
+           '%1$s is new, and would be served before %2$s: run `sora-admin domains link %2$s %1$s` first', alias_domain, own_domain))
+      FROM find_organisation(own_domain) WHERE state = 'prepared' AND NOT EXISTS (SELECT FROM domains WHERE domain = alias_domain);
+$$;
+COMMENT ON FUNCTION admit_alias IS 'Refuse an alias in a foreign domain that nobody has checked.';
+
 CREATE OR REPLACE FUNCTION admit_to_organisation() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     IF TG_TABLE_NAME = 'addresses' THEN
-        PERFORM admit_address(NEW);
-        IF NOT NEW.is_primary AND current_setting('sora.is_moving', true) IS DISTINCT FROM 'on'
-           AND NOT have_same_owner(NEW.address, domain_of(NEW.account_id)) THEN
-            PERFORM refuse_change(format(
-                '%1$s is outside the organisation of %2$s. If both domains have one owner, run `sora-admin domains link %2$s %3$s`',
-                NEW.address, domain_of(NEW.account_id), split_part(NEW.address, '@', 2)));
+        IF NOT NEW.is_primary AND current_setting('sora.is_moving', true) IS DISTINCT FROM 'on' THEN
+            PERFORM admit_alias(split_part(NEW.address, '@', 2), domain_of(NEW.account_id));
         END IF;
+        PERFORM admit_address(NEW);
     ELSE
         PERFORM admit_address(a) FROM addresses AS a WHERE a.account_id = NEW.id;
     END IF;
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION admit_to_organisation IS
-    'Call `admit_address` for a new address, and for those of a restored account. Refuse an alias in another owner''s domain.';
+    'Call `admit_address` for a new address, and for those of a restored account.';
 
 -- ------------------------------------------------------------ the terms
 
@@ -182,12 +135,10 @@ BEGIN
        FROM schema_version HAVING max(compat_version) < 112;
     LOCK TABLE domains IN EXCLUSIVE MODE;
     PERFORM refuse_moving_domains(ARRAY[of_domain]);
-    PERFORM make_customer(of_domain) WHERE terms <> '{}';
+    PERFORM set_owner(of_domain, true, true) WHERE terms ? 'state' AND NOT EXISTS (SELECT FROM domains WHERE domain = of_domain);
     former := provide_organisation(of_domain);
-    IF terms ->> 'state' = 'active' AND (SELECT is_prepared FROM domains WHERE domain = of_domain) THEN
+    IF terms ->> 'state' = 'active' AND former.state IN ('active', 'prepared') AND (SELECT is_prepared FROM domains WHERE domain = of_domain) THEN
         UPDATE domains SET is_prepared = false WHERE of_domain IN (domain, main_domain);
-        -- Activating a further domain does not lift a lock.
-        terms := terms - 'state';
         PERFORM announce_organisation(ARRAY(SELECT domain FROM domains WHERE organisation_id = former.id));
     END IF;
     wanted := jsonb_populate_record(former, terms);
@@ -214,9 +165,10 @@ COMMENT ON FUNCTION set_organisation_terms IS 'Change those columns of a domain'
 CREATE OR REPLACE FUNCTION create_organisation(of_domain text, terms jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
     LOCK TABLE domains IN EXCLUSIVE MODE;
-    IF EXISTS (SELECT FROM find_organisation(of_domain) AS o WHERE o.is_customer OR is_tied(o) OR has_addresses(o.id)) THEN
+    IF EXISTS (SELECT FROM find_organisation(of_domain) AS o WHERE o.is_declared OR is_tied(o) OR has_addresses(o.id)) THEN
         RETURN false;
     END IF;
+    PERFORM set_owner(of_domain, true, true);
     PERFORM set_organisation_terms(of_domain, terms, false);
     RETURN true;
 END $$;
