@@ -41,7 +41,7 @@ USUAL_OPTIONS: Final = {
     "mailboxes restore": ("names",),
     "deliver": ("message",),
     "*-maildir": ("path",),
-    "trace_message|messages trace": ("recipient", "to", "account"),
+    "trace_message|messages trace": ("recipient",),
     "relay delete|relay retry": ("ids",),
     "*": ("confirm", "json"),
 }
@@ -107,7 +107,6 @@ class SampleValues:
             ("*_profile", "owner", [BOB]),
             ("*_profile", "mailbox", ["INBOX"]),
             ("relay *", "ids", [1]),
-            ("messages trace", "account", [ANN]),
             ("*", "email|owner|user|to|recipient|recipients", [ANN]),
             ("*", "alias|add_alias", new_addresses),
             ("*", "primary|remove_alias|removed_aliases", [ALIAS]),
