@@ -12,7 +12,7 @@ COMMENT ON FUNCTION record_uploads IS 'Record that the object store has these bo
 CREATE OR REPLACE FUNCTION claim_due_uploads(
     done bigint[], step integer, octets bigint, lease double precision, small_max integer, quiet double precision
 ) RETURNS TABLE (id bigint, hash bytea, size bigint, object_key text, stored boolean, data bytea, attempts integer)
-LANGUAGE plpgsql AS $$
+LANGUAGE plpgsql SET enable_seqscan = off AS $$
 #variable_conflict use_column
 DECLARE
     small_ones_wait boolean := false;
@@ -43,7 +43,7 @@ BEGIN
         UPDATE staged_bodies AS s SET leased_until = now() + make_interval(secs => lease),
                                       attempts = s.attempts + (s.leased_until IS NOT NULL)::integer
          -- An array instead of a join: the queue is usually empty when it is analysed, so the planner would choose a nested
-         -- loop over all rows.
+         -- loop over all rows. PostgreSQL 15 would scan them for the array too, unless `enable_seqscan` is off.
          WHERE s.body_id = ANY (ARRAY(
              SELECT f.body_id
                FROM (SELECT due.body_id, sum(due.size) OVER (ORDER BY due.body_id) - due.size AS before FROM due) AS f
