@@ -29,6 +29,8 @@ from sora.storage.interfaces.mail_store import MailStore
 
 SUBSCRIBED: Final = "yes"
 """The value of a subscription."""
+_KEY_PREFIX: Final = "settings "
+_RecordedValues = dict[str, dict[str, list[str | None]]]
 
 
 class ImportedSetting(StrEnum):
@@ -64,17 +66,23 @@ class SettingsMerge:
     """The kinds of settings that return if they were removed here."""
     has_unrecorded_runs: bool = False
     """Whether versions up to 1.2 have imported from the source. They recorded no settings."""
-    _values: dict[str, dict[str, list[str | None]]] = attrs.Factory(dict)
+    is_switching: bool = False
+    """Whether the user is switched to sora after this run, unless it has problems."""
+    _values: _RecordedValues = attrs.Factory(dict)
+    _other_sources: list[_RecordedValues] = attrs.Factory(list)
     _stored: bytes = b""
 
     @property
     def _key(self) -> str:
-        return "settings " + hashlib.sha256(json.dumps(self.source).encode()).hexdigest()
+        return _KEY_PREFIX + hashlib.sha256(json.dumps(self.source).encode()).hexdigest()
 
     def read_record(self, heads: Mapping[str, bytes], *, has_earlier_runs: bool = False) -> None:
         """Take the record from the result of `ImportProgressStore.read_heads`."""
         self._stored = heads.get(self._key, b"")
         self.has_unrecorded_runs, self._values = json.loads(self._stored) if self._stored else (has_earlier_runs, {})
+        self._other_sources = [
+            json.loads(head)[1] for key, head in heads.items() if key.startswith(_KEY_PREFIX) and key != self._key
+        ]
 
     async def _write_record(self) -> None:
         data = json.dumps([self.has_unrecorded_runs, self._values], sort_keys=True).encode()
@@ -89,6 +97,18 @@ class SettingsMerge:
     def assume_imported(self, kind: ImportedSetting, values: Mapping[str, str], doubtful: Collection[str] = ()) -> None:
         """Begin the record of a kind, unless it has one. `doubtful` keys are spared if the source differs."""
         self._values.setdefault(kind, {key: [values[key]] if key in values else [] for key in (*values, *doubtful)})
+
+    def is_doubtful(self, kind: ImportedSetting, key: str, value: str) -> bool:
+        """Tell whether a value may come from unrecorded runs, or comes from another source, such as an older copy."""
+        return self._values.get(kind, {}).get(key) == [] or any(
+            value in values.get(kind, {}).get(key, ()) for values in self._other_sources
+        )
+
+    def report_doubtful(self, report: AccountReport, place: str, difference: str, *commands: str) -> None:
+        """Name a doubtful setting that the source lacks. It stops a switch, because others could get new mail."""
+        add = report.add_problem if self.is_switching else report.add_remark
+        remedy = " and ".join(f"`sora-admin {command}`" for command in commands)
+        add(place, f"{difference}. An earlier import may have left that: end it with {remedy}")
 
     async def record_exported(self, settings: Mapping[ImportedSetting, Mapping[str, str]]) -> None:
         """Replace the record after the source has got all settings, so that they follow it from now on."""

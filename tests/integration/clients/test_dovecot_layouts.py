@@ -156,7 +156,8 @@ class DovecotLayoutTests(AccountCase):
     def test_user_without_mail_arrives_but_a_maildir_that_has_vanished_is_a_problem(self) -> None:
         self.start_dovecot("maildir:~/Maildir")
         shutil.rmtree(self.data / ANN)
-        self.assert_balance(self.migrate(dry_run=True))
+        self.assert_balance(report := self.migrate(dry_run=True))
+        self.assertIn("the Maildir was missing", report.remarks[0])
         self.assert_balance(self.migrate())
         shutil.rmtree(self.data / ANN)
         self.assertIn("is its disk mounted", self.migrate().problems[0])

@@ -341,6 +341,7 @@ async def import_maildir(run: BulkRun, options: ImportOptions, report: AccountRe
             source,
             is_dry_run=options.dry_run,
             overwrites=options.again,
+            is_switching=options.is_switching,
             restored_kinds=_RESTORED_UNTIL_SWITCH if is_before_move else (),
         )
         merge.read_record(heads, has_earlier_runs=state.is_complete)

@@ -44,6 +44,8 @@ class ImportOptions:
     """Whether to delete imported messages that the Maildir no longer has."""
     is_part_of_move: bool = False
     """Whether the import is part of a move. This determines `waits_for_uids` and `is_after_move`."""
+    is_switching: bool = False
+    """Whether the user is switched after the import, unless it has problems."""
     subscribed: bool = False
     """Whether to subscribe to created mailboxes."""
     private: bool = False

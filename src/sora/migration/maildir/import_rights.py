@@ -82,11 +82,22 @@ class RightsImport:
             is_answered=lambda key: is_answered(_parse_mailbox(key)),
         )
         remarks = {key: f"has no rights here: {error}" for key, error in outcome.refused.items()}
-        for key in outcome.spared:
+        doubtful = {
+            key
+            for key in actual.keys() - outcome.changed
+            if (key in outcome.spared or _parse_mailbox(key) in lists)
+            and actual[key] != wanted.get(key)
+            and merge.is_doubtful(ImportedSetting.RIGHT, key, actual[key])
+        }
+        for key in sorted(doubtful.union(outcome.spared)):
             remarks[key] = f"has other rights here ({actual.get(key, 'none')}) than there ({wanted.get(key, 'none')})"
         for key, text in remarks.items():
             grantee = "-" * entries[key].negative + entries[key].identifier
-            self.report.add_remark(self.names.get(_parse_mailbox(key), "a new mailbox"), f"{grantee} {text}")
+            mailbox = self.names.get(_parse_mailbox(key), "a new mailbox")
+            if key in doubtful:
+                merge.report_doubtful(self.report, mailbox, f"{grantee} {text}", "acl revoke")
+            else:
+                self.report.add_remark(mailbox, f"{grantee} {text}")
         if remarks.keys() & wanted.keys():
             self.report.open_balance().add_exception(NOTED_RIGHTS_TEXT)
 

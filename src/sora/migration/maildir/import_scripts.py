@@ -157,6 +157,10 @@ class ScriptImport:
         reason = OmissionReason.FILTER_BEFORE_MOVE if self._options.is_part_of_move else OmissionReason.FILTER_CHANGED
         for name in outcome.spared:
             report.open_balance().leave_out(name, reason, scripts=1)
+            if name == here.active and merge.is_doubtful(ImportedSetting.SCRIPT, name, here.text_settings[name]):
+                merge.report_doubtful(
+                    report, f"filter {name}", "its text differs here", "sieve deactivate", "sieve delete"
+                )
         report.scripts += len(source.texts) - len(outcome.refused) - len(outcome.spared)
         line.here += 0 if merge.is_dry_run else len(outcome.changed)
         present = {*here.texts, *outcome.changed} - outcome.refused.keys()
@@ -173,9 +177,13 @@ class ScriptImport:
         )
         for error in outcome.refused.values():
             self._report.add_problem(f"filter {source.active}", str(error))
-        if outcome.spared:
-            local, foreign = (repr(name) if name else "none" for name in (here.active, source.active))
-            self._report.add_remark("the active filter", f"it stays {local} here, and is {foreign} at the source")
+        local, foreign = (repr(name) if name else "none" for name in (here.active, source.active))
+        difference = f"it stays {local} here, and is {foreign} at the source"
+        differs = here.active != source.active and not outcome.changed
+        if differs and here.active and self._merge.is_doubtful(ImportedSetting.ACTIVE_SCRIPT, _ACTIVE_KEY, here.active):
+            self._merge.report_doubtful(self._report, "the active filter", difference, "sieve deactivate")
+        elif outcome.spared:
+            self._report.add_remark("the active filter", difference)
 
     async def _delete_scripts(self, here: AccountScripts) -> None:
         outcome = await self._merge.merge_settings(

@@ -81,19 +81,22 @@ class MoveTools:
             await self.run.threads.run(survey.add_to_balance, report, self.options.excluded)
             return
         if not home.is_copy:
-            await self.prepare_maildir(user, home)
+            report.remarks += await self.prepare_maildir(user, home)
         await self.import_user(user, home, report)
 
-    async def prepare_maildir(self, user: str, home: DovecotMailLocation) -> None:
-        """Make Dovecot assign UIDs, and create the Maildir of a user without mail. Raises `PathUnreadable`."""
+    async def prepare_maildir(self, user: str, home: DovecotMailLocation) -> list[str]:
+        """Make Dovecot assign UIDs, create a missing Maildir, and return remarks. Raises `PathUnreadable`."""
+        remarks = []
         if not os.path.isdir(os.path.join(home.maildir, "cur")):
             store = self.run.storage.store
             account = await provide_account(store.accounts, parse_listed_name(user), dry_run=self.options.dry_run)
             if find_move_record(await store.import_progress.read_heads(account.id)) is not None:
                 raise PathUnreadable("the Maildir of the earlier runs is gone; is its disk mounted?")
             await self.run_in_thread(lambda: self.dovecot.create_inbox(user))
+            remarks.append("the Maildir was missing; if the user has mail, is its disk mounted?")
         if not self.options.dry_run:
             await self.run_in_thread(lambda: self.dovecot.assign_uids(user))
+        return remarks
 
     async def import_user(self, user: str, home: DovecotMailLocation, report: AccountReport) -> None:
         """Import a user's Maildir and filter scripts, and account for everything else that Dovecot has."""
@@ -151,15 +154,18 @@ class MoveDirection(ABC):
     async def _import_from_dovecot(self) -> AccountReport:
         """Import new mail and changes from Dovecot; after the move only messages that arrived late."""
         tools, user = self.tools, self.user
+        remarks = []
         if self.location.is_copy:
             await tools.run_in_thread(
                 lambda: tools.dovecot.find_mail_location(user, staging=tools.staging, copies=True)
             )
         elif self.account.moved_at is None:
-            await tools.prepare_maildir(user, self.location)
-        return await tools.run.run_for_account(
+            remarks = await tools.prepare_maildir(user, self.location)
+        report = await tools.run.run_for_account(
             user, self.location.maildir, partial(tools.import_user, user, self.location)
         )
+        report.remarks += remarks
+        return report
 
 
 class MoveToSora(MoveDirection):

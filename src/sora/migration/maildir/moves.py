@@ -54,7 +54,7 @@ class AccountMoves:
     """The moves of one command."""
 
     def __init__(self, tools: MoveTools) -> None:
-        self._tools = tools
+        self._tools = attrs.evolve(tools, options=attrs.evolve(tools.options, is_switching=True))
         self._clock = tools.run.clock
         self._accounts = tools.run.storage.store.accounts
         self._report_step = tools.report_step
@@ -119,7 +119,7 @@ class AccountMoves:
     @staticmethod
     def _check_problems(problems: Sequence[str], plan: MovePlan) -> None:
         if problems and not plan.ignores_problems:
-            raise MoveFailed("some mail could not be copied; --despite-problems moves the user without it")
+            raise MoveFailed("some mail or settings could not be copied; --despite-problems moves the user anyway")
 
     @asynccontextmanager
     async def _pause_account(self, account: AccountRow) -> AsyncIterator[None]:

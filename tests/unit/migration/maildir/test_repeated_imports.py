@@ -12,6 +12,7 @@ from sora.migration.maildir import import_mailbox
 from sora.migration.maildir.import_scripts import AccountScripts, read_account_scripts
 from sora.migration.maildir.move_record import list_omitted_users
 from sora.migration.maildir.scripts import ScriptListing, find_scripts, write_scripts
+from sora.migration.maildir.state_database import FILE_NAME, remove_state
 from sora.migration.settings_merge import SettingsMerge
 from tests.integration.admin.dovecot_maildir import mail
 from tests.unit.migration.maildir.account import ANN, AccountCase
@@ -143,6 +144,45 @@ class SettingsTests(RepeatedImportCase):
         self.end_all_there()
         for _ in range(2):
             self.assertRegex(" ".join(self.run_round().remarks), f"{BOB} has other rights.*stays 'away'")
+
+    def list_switch_problems(self) -> list[str]:
+        return self.run_round(is_part_of_move=True, is_switching=True).problems
+
+    def use_new_copy(self) -> None:
+        remove_state(self.made.path / FILE_NAME)
+        self.made.path = self.made.path.rename(self.made.path.with_name("later"))
+
+    def assert_switch_waits_until_settings_end_here(self) -> None:
+        self.assertEqual(self.run_round(is_part_of_move=True).problems, [])
+        self.assertRegex(" ".join(self.list_switch_problems()), f"{BOB} has other rights.*stays 'away'")
+        self.grant_here(BOB, "")
+        self.get_result(self.store.scripts.activate(self.account.id, None))
+        self.assertEqual(self.list_switch_problems(), [])
+
+    def test_ended_settings_from_version_1_2_stop_the_switch(self) -> None:
+        self.store.sql("DELETE FROM import_progress")
+        self.end_all_there()
+        self.assert_switch_waits_until_settings_end_here()
+
+    def test_ended_settings_from_an_older_copy_stop_the_switch(self) -> None:
+        self.end_all_there()
+        self.use_new_copy()
+        self.assert_switch_waits_until_settings_end_here()
+
+    def test_outdated_script_from_an_older_copy_stops_the_switch(self) -> None:
+        write_scripts(self.sieve, {"away": b"keep;"}, "away")
+        self.use_new_copy()
+        [problem] = self.list_switch_problems()
+        self.assertIn("filter away: its text differs here", problem)
+
+    def test_unchanged_settings_and_those_made_here_do_not_stop_the_switch(self) -> None:
+        self.store.sql("DELETE FROM import_progress")
+        self.assertEqual(self.list_switch_problems(), [])
+        self.use_new_copy()
+        self.grant_here(CARL, "l")
+        for name in ("away", "own"):
+            self.write_script_here(name)
+            self.assertEqual(self.list_switch_problems(), [])
 
     def test_changed_settings_from_version_1_2_follow_the_source_of_a_move(self) -> None:
         self.store.sql("DELETE FROM import_progress")
