@@ -40,7 +40,7 @@ const OPERATIONS = {
   "audit.moved": ["move"],
   "audit.replaced": ["replace"],
   "audit.deleted-folder": ["delete_mailbox"],
-  "audit.searched": ["find_messages", "list_deleted_messages"],
+  "audit.searched": ["find_messages", "list_deleted_messages", "get_body"],
   "audit.placed": ["deliver_mail"],
   "audit.master": ["sign_in"],
   "audit.queue": ["retry_queued", "retry_failed"],

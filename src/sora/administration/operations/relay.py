@@ -81,7 +81,7 @@ async def get_queued(caller: AdministrationCaller, command: OneMessage) -> Waiti
     return _make_queued_answer(await _find_queued(caller, command))
 
 
-@OPERATIONS.add("GET", "/relay/queue/{id}/content", media_type="message/rfc822", in_domain=False)
+@OPERATIONS.add("GET", "/relay/queue/{id}/content", media_type="message/rfc822", in_domain=False, reads_mail=True)
 async def get_queued_content(caller: AdministrationCaller, command: OneMessage) -> bytes:
     """Return the content of a queued message."""
     row = await _find_queued(caller, command)

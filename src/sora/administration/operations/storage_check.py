@@ -198,7 +198,7 @@ async def _verify_kept_body(caller: AdministrationCaller, kept: KeptBodyRow) -> 
     return KeptBody(ref.id, ref.size, ref.object_key, location, trouble, kept.messages, kept.deleted)
 
 
-@OPERATIONS.add("GET", "/accounts/{email}/bodies/{hash}/content", media_type="message/rfc822")
+@OPERATIONS.add("GET", "/accounts/{email}/bodies/{hash}/content", media_type="message/rfc822", reads_mail=True)
 async def get_body(caller: AdministrationCaller, command: OneHash) -> bytes:
     """Return a body: the message as received, without trace fields."""
     ref = (await _find_kept_bodies(caller, command))[0].ref

@@ -56,6 +56,12 @@ class OwnerAuditTests(OrganisationCase):
         self.assertEqual(event["action"], "find messages")
         self.assertNotIn("Wages", str(event))
 
+    def test_attempts_to_download_a_stored_or_queued_message_are_recorded(self) -> None:
+        self.call("GET", f"/accounts/{BOB}/bodies/{'0' * 64}/content", key="firm")
+        self.call("GET", "/relay/queue/1/content")
+        self.assertEqual(self.read_actions(key="firm"), ["get body"])
+        self.assertEqual(self.read_actions()[-1], "get queued content")
+
     def test_placed_mail_is_recorded_and_an_ordinary_delivery_is_not(self) -> None:
         self.call_ok("PUT", f"/administrators/{ANN}", {"domains": ["firm.example"]})
         self.call_ok("POST", "/mail/deliver", MAIL, key="firm")
