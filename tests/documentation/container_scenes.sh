@@ -277,11 +277,12 @@ try_new_host() {
     wait_for podman healthcheck run $CONTAINER
 }
 
-# The dry run leaves an empty database, but must end its PostgreSQL.
+# No server starts there. The dry run leaves an empty database, but must end its PostgreSQL.
 try_dry_run_in_empty_volume() {
     local run=(docker compose run --rm --volume /srv/empty:/var/lib/sora mail)
+    expect_failure 'waits for a restore' "${run[@]}" systemctl start sora
     "${run[@]}" sh -c 'sora-admin restore --dry-run; ! grep -sx postgres /proc/*/comm | grep .'
-    expect_failure 'has no account' "${run[@]}" sora-admin doctor storage
+    expect_failure 'restore has not finished' "${run[@]}"
 }
 
 # Kills the container while a message is in Postfix's queue, and replaces it.

@@ -142,7 +142,7 @@ class NewHost:
     def install_files(self) -> Configuration:
         """Create the server's account, write the files, and return the configuration. Raises `OSError`."""
         if host.is_container_host():
-            volumes.record_restore_start()
+            volumes.record_restore_start("settings", "mail")
         if host.has_systemctl() and (UNIT_FOLDER / "sora.service").exists():
             host.run_program("systemctl", "stop", "sora")
         if not host.has_account():
@@ -180,12 +180,14 @@ class NewHost:
 
     def start_services(self) -> None:
         """Set up and start the server and, if the lost host had them, Postfix and Rspamd."""
+        if host.is_container_host():
+            volumes.record_restore_end("mail")
         if self.domains:
             self._start_mail_host()
         else:
             self._start_server_alone()
         if host.is_container_host():
-            volumes.record_restore_end()
+            volumes.record_restore_end("settings")
 
     def _start_mail_host(self) -> None:
         keys = self.saved.list_dkim_keys()

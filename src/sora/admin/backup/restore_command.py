@@ -232,6 +232,8 @@ async def _forget_repaired_damage(backups: OpenBackups) -> None:
 
 
 def _restore_everything(request: RestoreRequest, *, replace: bool, is_rehearsal: bool, is_dry_run: bool) -> None:
+    from sora.host.container import volumes
+    from sora.host.setup import host, unit
     from sora.recovery.restore.plan import RestorePlan
 
     uses_defaults = request.invocation.find_config() is None and request.invocation.state is None
@@ -239,6 +241,7 @@ def _restore_everything(request: RestoreRequest, *, replace: bool, is_rehearsal:
     state = configuration.embedded.state
     if is_rehearsal and request.invocation.state is None and request.invocation.find_config() in (None, HOST_FILE):
         raise click.UsageError("a rehearsal must not take the place of the real server: give it its own --config")
+    volume_names = ["mail"] if host.is_container_host() and state == unit.STATE else []
 
     async def work(backups: OpenBackups) -> "tuple[Backup | None, BackupRestoreResult | RestorePlan]":
         from sora.recovery.errors import BackupFailed
@@ -266,6 +269,8 @@ def _restore_everything(request: RestoreRequest, *, replace: bool, is_rehearsal:
             is_rehearsal=is_rehearsal,
             is_own_place=backups.is_own_place(configuration),
         )
+        # A dry run also leaves an empty database.
+        volumes.record_restore_start(*volume_names)
         run = DatabaseRestore(backups.make_host(), choice, wishes)
         try:
             result = await run.preview_restore() if is_dry_run else await run.restore_everything()
@@ -278,6 +283,7 @@ def _restore_everything(request: RestoreRequest, *, replace: bool, is_rehearsal:
     if isinstance(result, RestorePlan):
         report_plan(request.as_json, result)
         return
+    volumes.record_restore_end(*volume_names)
     subject = "the rehearsal" if is_rehearsal else "the database"
     text = describe_restore(f"{subject} in {state}" if uses_defaults else subject, backup, result)
     report_restore(request.as_json, backup, result, text, "" if configuration.cells else ": start the server")

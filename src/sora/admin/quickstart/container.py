@@ -1,4 +1,4 @@
-"""The steps of the container's entry point: `prepare` before the supervisor runs, then `start`.
+"""The steps of the container's entry point: `prepare` before the supervisor runs, then `start`, or `guard` a command.
 
 Only the first start runs quickstart. A later run would bring back a removed domain, or undo the operator's changes.
 """
@@ -75,10 +75,16 @@ def prepare_volumes() -> None:
         host.write_secret(sender_rewriting.SECRET_FILE, f"{secrets.token_urlsafe(24)}\n", group=unit.ACCOUNT)
 
 
+def guard_command() -> None:
+    """Keep the command of `docker compose run` from putting an empty database in place of a lost one."""
+    volumes.guard_mail_volume(_ROOT)
+
+
 def start_host() -> None:
     """Set a new host up, start all services, and say how to go on."""
     variables = read_variables(os.environ)
     is_new = volumes.needs_quickstart(_ROOT)
+    volumes.record_host_start(_ROOT)
     if is_new:
         _run_quickstart(variables)
     if failed := _start_services():
@@ -151,7 +157,7 @@ def _start_services() -> list[str]:
 
 
 if __name__ == "__main__":
-    steps = {"prepare": prepare_volumes, "start": start_host}
+    steps = {"prepare": prepare_volumes, "start": start_host, "guard": guard_command}
     try:
         steps[sys.argv[1]]()
     except (SoraError, OSError) as failure:

@@ -1,9 +1,13 @@
 """Tells from its volumes whether a container is a new mail host, an existing one, or only a part of one.
 
-Quickstart runs only if no volume shows an earlier host: with its first account, a new database would refuse that host's
-mail for good. A database that another command leaves in an empty volume has no account, and so defers all mail.
+A new database is made only if no volume shows an earlier host. It would refuse that host's mail for good: at once
+with a user directory, and otherwise as soon as a command has created an account.
+
+Many commands leave a database in an empty mail volume. So the entry point marks that volume before it runs any command,
+and no server starts on it until a restore has succeeded, or the files of a whole volume are copied into it.
 """
 
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -19,8 +23,10 @@ MOUNT_POINTS: Final = {
 }
 UNFINISHED_FILE: Final = "etc/sora-host/unfinished"
 """This file exists from the first start until quickstart has succeeded."""
-_RESTORING_FILE: Final = "etc/sora-host/restoring"
-"""This file exists while a restore fills an empty volume `settings`."""
+_RESTORING_FILES: Final = {"settings": "etc/sora-host/restoring", "mail": "var/lib/sora/restoring"}
+"""The marks of volumes that were empty, and wait for a restore. `etc/host/bin/systemctl` reads that of the mail."""
+_WHOLE_FILE: Final = "var/lib/sora/whole"
+"""A mail volume on which a host has started has this file. It comes along with a copy, and then cancels the mark."""
 _TRACES: Final = {
     "settings": ("sora.toml",),
     "mail": ("postgres", "objects", "tls"),
@@ -43,16 +49,41 @@ def _is_used(name: str, root: Path) -> bool:
     return any(any((root / MOUNT_POINTS[name].lstrip("/")).glob(pattern)) for pattern in _TRACES[name])
 
 
-def record_restore_start(root: Path = Path("/")) -> None:
-    """Keep half restored settings from starting. Used ones must still start if the restore is refused."""
-    if not _is_used("settings", root):
-        write_file_safely(root / _RESTORING_FILE, b"", 0o600)
+def record_restore_start(*names: str, root: Path = Path("/")) -> None:
+    """Keep half restored volumes from starting. Used ones must still start if the restore is refused."""
+    for name in names:
+        if not _is_used(name, root):
+            if name == "mail":
+                (root / _WHOLE_FILE).unlink(missing_ok=True)
+            write_file_safely(root / _RESTORING_FILES[name], b"", 0o600)
 
 
-def record_restore_end(root: Path = Path("/")) -> None:
+def record_restore_end(*names: str, root: Path = Path("/")) -> None:
     """Let the restored volumes start, and without the quickstart that an earlier start has left unfinished."""
-    for file in (UNFINISHED_FILE, _RESTORING_FILE):
-        (root / file).unlink(missing_ok=True)
+    if "settings" in names:
+        (root / UNFINISHED_FILE).unlink(missing_ok=True)
+    for name in names:
+        (root / _RESTORING_FILES[name]).unlink(missing_ok=True)
+
+
+def record_host_start(root: Path) -> None:
+    """Note that `needs_quickstart` has accepted the mail volume."""
+    record_restore_end("mail", root=root)
+    # A host with a full disk must still start.
+    with suppress(OSError):
+        write_file_safely(root / _WHOLE_FILE, b"", 0o644)
+
+
+def guard_mail_volume(root: Path) -> None:
+    """Before any command: see that nothing which it leaves in an empty volume passes for an existing host's mail."""
+    if not _is_mail_half_restored(root):
+        record_restore_end("mail", root=root)
+    if not _is_new_host(root):
+        record_restore_start("mail", root=root)
+
+
+def _is_mail_half_restored(root: Path) -> bool:
+    return (root / _RESTORING_FILES["mail"]).exists() and _is_used("mail", root) and not (root / _WHOLE_FILE).exists()
 
 
 def _list_used(root: Path) -> list[str]:
@@ -67,9 +98,14 @@ def _is_new_host(root: Path) -> bool:
 
 def needs_quickstart(root: Path) -> bool:
     """Tell whether the volumes below `root` are those of a new host. Raises `Impossible` for a part of a host."""
-    if (root / (file := _RESTORING_FILE)).exists():
+    if (root / (file := _RESTORING_FILES["settings"])).exists():
         raise Impossible(
             f"the restore has not finished, as /{file} shows: run `docker compose stop`, and then the restore again"
+        )
+    if _is_mail_half_restored(root):
+        raise Impossible(
+            "the volume `mail` was empty, and its restore has not finished: run `docker compose stop`, and then the "
+            f"restore. If you have brought the mail back in another way, remove /{_RESTORING_FILES['mail']}"
         )
     if _is_new_host(root):
         return True

@@ -1,5 +1,6 @@
 """Only volumes without a trace of a host get a new database."""
 
+import shutil
 from itertools import combinations
 from pathlib import Path
 
@@ -43,17 +44,61 @@ class VolumeTests(unittest.SynchronousTestCase):
 
     def test_half_restored_host_does_not_start_and_a_restored_one_gets_no_quickstart(self) -> None:
         root = Path(self.mktemp())
-        volumes.record_restore_start(root)
+        volumes.record_restore_start("settings", "mail", root=root)
         with self.assertRaisesRegex(Impossible, "restore has not finished"):
             self.is_new(UNFINISHED_FILE, SETTINGS, MAIL, root=root)
-        volumes.record_restore_end(root)
+        volumes.record_restore_end("mail", root=root)
+        self.assertRaisesRegex(Impossible, "restore has not finished", needs_quickstart, root)
+        volumes.record_restore_end("settings", "mail", root=root)
         self.assertFalse(needs_quickstart(root))
+
+    def test_host_whose_lost_mail_is_half_restored_does_not_start(self) -> None:
+        root = Path(self.mktemp())
+        self.assertRaises(Impossible, self.is_new, SETTINGS, root=root)
+        volumes.record_restore_start("settings", "mail", root=root)
+        self.assertRaisesRegex(Impossible, "restore has not finished", self.is_new, MAIL, root=root)
 
     def test_existing_host_starts_after_a_refused_restore(self) -> None:
         root = Path(self.mktemp())
         self.assertFalse(self.is_new(SETTINGS, MAIL, root=root))
-        volumes.record_restore_start(root)
+        volumes.record_restore_start("settings", "mail", root=root)
         self.assertFalse(needs_quickstart(root))
+
+    def make_host_without_mail(self, trace: str) -> Path:
+        root = Path(self.mktemp())
+        volumes.record_host_start(root)
+        self.assertRaises(Impossible, self.is_new, trace, root=root)
+        volumes.guard_mail_volume(root)
+        return root
+
+    def test_database_that_a_command_leaves_starts_only_after_a_restore(self) -> None:
+        for trace in (SETTINGS, BACKUPS):
+            root = self.make_host_without_mail(trace)
+            self.assertRaisesRegex(Impossible, "`mail` was empty", self.is_new, SETTINGS, MAIL, root=root)
+            volumes.guard_mail_volume(root)
+            self.assertRaisesRegex(Impossible, "`mail` was empty", needs_quickstart, root)
+            volumes.record_restore_end("mail", root=root)
+            volumes.guard_mail_volume(root)
+            self.assertFalse(needs_quickstart(root))
+
+    def test_copy_of_a_whole_volume_starts_in_a_marked_one(self) -> None:
+        original, root = Path(self.mktemp()), self.make_host_without_mail(SETTINGS)
+        self.assertFalse(self.is_new(SETTINGS, MAIL, root=original))
+        volumes.record_host_start(original)
+        shutil.copytree(original, root, dirs_exist_ok=True)
+        self.assertFalse(needs_quickstart(root))
+
+    def test_new_host_starts_once_the_backups_of_a_refused_restore_are_gone(self) -> None:
+        root = self.make_host_without_mail(BACKUPS)
+        (root / BACKUPS).unlink()
+        self.assertTrue(needs_quickstart(root))
+        volumes.record_host_start(root)
+        self.assertFalse(self.is_new(SETTINGS, MAIL, root=root))
+
+    def test_command_may_set_up_a_new_host(self) -> None:
+        root = Path(self.mktemp())
+        volumes.guard_mail_volume(root)
+        self.assertFalse(self.is_new(SETTINGS, MAIL, root=root))
 
     def test_forgotten_volume_is_named(self) -> None:
         table = "".join(f"/dev/vda {path} ext4 rw 0 0\n" for path in MOUNT_POINTS.values())
