@@ -2,7 +2,6 @@
 
 import os
 from contextlib import suppress
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -14,6 +13,7 @@ from sora.app.wiring.objects import open_stored_objects
 from sora.config.location import OBJECTS_DIRECTORY
 from sora.config.model import Configuration
 from sora.core.errors import ConfigurationInvalid
+from sora.host.setup.files import is_hanging
 from sora.recovery.backup.repository import BackupRepository
 from sora.recovery.errors import BackupFailed
 from sora.storage.disk.file_writing import inherit_owner
@@ -67,15 +67,10 @@ def _require_mounted(path: Path) -> None:
 
 async def wait_for_place(configuration: Configuration, place: str, reactor: "Reactor") -> None:
     """Raise `DirectorySilent` if a directory hangs. The functions below would then block without a limit."""
-
-    def ask_file_system() -> None:
-        # Unlike the attributes of files, the free space of a share comes from no cache.
-        with suppress(OSError):
-            os.statvfs(place)
-
-    if not place.startswith(BUCKET_SCHEME):
-        asking = aio.run_in_own_thread(reactor, ask_file_system)
-        await aio.timeout(asking, configuration.backup.timeout, reactor, partial(DirectorySilent, place))
+    if place.startswith(BUCKET_SCHEME):
+        return
+    if await aio.run_in_own_thread(reactor, is_hanging, Path(place), configuration.backup.timeout):
+        raise DirectorySilent(place)
 
 
 def open_place(configuration: Configuration, place: str, reactor: "Reactor", closers: Closers) -> BackupRepository:

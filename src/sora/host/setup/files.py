@@ -3,8 +3,10 @@
 import difflib
 import os
 import stat
+from contextlib import suppress
 from itertools import count
 from pathlib import Path
+from threading import Thread
 from typing import Final
 
 import attrs
@@ -77,6 +79,20 @@ def is_missing(path: Path) -> bool:
         return not path.exists()
     except PermissionError:
         return False
+
+
+def is_hanging(path: Path, timeout: float) -> bool:
+    """Tell whether the file system of a path gives no answer for some seconds, as a share whose server is off."""
+
+    def ask_file_system() -> None:
+        # Unlike the attributes of files, the free space of a share comes from no cache.
+        with suppress(OSError):
+            os.statvfs(path)
+
+    asking = Thread(target=ask_file_system, daemon=True)
+    asking.start()
+    asking.join(timeout)
+    return asking.is_alive()
 
 
 def find_obstacle(path: Path) -> str | None:

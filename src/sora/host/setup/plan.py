@@ -27,7 +27,7 @@ from sora.host.setup import (
 from sora.host.setup.answers import MailSite
 from sora.host.setup.certificate import OperatorCertificate
 from sora.host.setup.configuration import ServiceParts
-from sora.host.setup.files import TextFile, find_obstacle, find_unused_name, is_missing
+from sora.host.setup.files import TextFile, find_obstacle, find_unused_name, is_hanging, is_missing
 from sora.host.setup.postfix import Postfix, PostfixChange
 from sora.host.setup.self_test import LOCAL_ADDRESS
 from sora.host.setup.smarthost import SmarthostChoice, plan_report_settings, read_smarthost
@@ -116,7 +116,10 @@ class QuickstartPlan:
         """Return the reasons why files cannot be written."""
         paths = [*(file.path for file in self.files), configuration.KEY_FILE]
         paths += [self.postfix.folder / name for name in ("main.cf", "master.cf")]
-        return [reason for path in paths if (reason := find_obstacle(path)) is not None]
+        reasons = [reason for path in paths if (reason := find_obstacle(path)) is not None]
+        if (backups := self.backup_directory) is not None and is_hanging(backups, self.configuration.backup.timeout):
+            reasons.append(f"{backups} does not answer: check its disk, or start the server that shares it")
+        return reasons
 
     def format_changes(self, *, whole: bool) -> Iterator[str]:
         """Yield a description of the changes, line by line; `whole`: with the full text of new files."""

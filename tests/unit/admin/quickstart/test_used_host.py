@@ -2,6 +2,7 @@
 
 import os
 import pwd
+from threading import Event
 from types import SimpleNamespace
 
 import attrs
@@ -23,6 +24,20 @@ class UsedHostTests(PackageHostCase):
         self.patch(host, "find_last_owner", owners.get)
         [obstacle] = host.list_owner_obstacles([*owners, self.folder / "of-root"])
         self.assertIn("sora.toml, or a folder above it, belongs to the account sora", obstacle)
+
+    def test_backup_directory_is_an_obstacle_if_it_hangs_but_not_if_it_is_missing(self) -> None:
+        planned = self.make_plan()
+
+        def find_obstacles(timeout: float) -> str:
+            backup = attrs.evolve(planned.configuration.backup, place=str(self.folder / "share"), timeout=timeout)
+            configuration = attrs.evolve(planned.configuration, backup=backup)
+            return "; ".join(attrs.evolve(planned, configuration=configuration).find_obstacles())
+
+        self.assertNotIn("does not answer", find_obstacles(600.0))
+        answer = Event()
+        self.addCleanup(answer.set)
+        self.patch(os, "statvfs", lambda _: answer.wait())
+        self.assertIn("share does not answer", find_obstacles(0.0))
 
     def test_quickstart_lets_apt_remove_no_package(self) -> None:
         called: list[str] = []
