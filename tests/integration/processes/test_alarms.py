@@ -142,7 +142,7 @@ class AlarmTests(OperatedCase):
             self.assertRegex(self.ask_about_stranger(), "^451 .*has no account.*=DEFER.*:TEMP .*:TEMP ")
             self.node.wait_for(lambda: "has no account" in self.node.log.read_text(), "the reason in the log")
             [finding] = self.node.list_findings("storage")
-            self.assertRegex(f"{finding['severity']} {finding['text']}", "^error .*has no account")
+            self.assertRegex(f"{finding['severity']} {finding['text']}", "^warning .*has no account")
             self.node.run_command(f"accounts create --email {ANN} --password-stdin")
             self.assertRegex(self.ask_about_stranger(), "^550 .*=550 .*:NOTFOUND .*:NOTFOUND ")
             self.assertEqual(self.node.list_findings("storage"), [])

@@ -124,7 +124,7 @@ async def check_storage(service: ExaminedService) -> list[DoctorFinding]:
         if part.status is Status.UNREACHABLE:
             findings.append(make_error(text, step))
         elif part.status is Status.DEGRADED and part.name == "database":
-            findings.append(make_error(text, _advise_on_empty_database(service)))
+            findings.append(_judge_empty_database(service, text))
         elif part.status is Status.DEGRADED:
             findings.append(make_warning(text, step))
     if parts["jobs"].status is Status.UNREACHABLE:
@@ -135,13 +135,18 @@ async def check_storage(service: ExaminedService) -> list[DoctorFinding]:
     return findings
 
 
-def _advise_on_empty_database(service: ExaminedService) -> str:
+def _judge_empty_database(service: ExaminedService, text: str) -> DoctorFinding:
+    """An embedded database appears by itself where a disk is missing. Any other was created, and is usually just new.
+
+    If the object store has the accounts of another database, the checks `server` and `journal` have the error.
+    """
     configuration = service.configuration
     cure = "correct [database]" if configuration.database else f"mount the disk of {configuration.embedded.state}"
-    return (
+    step = (
         f"if this host has had mail, stop the server, and {cure} or restore a backup; create an account only on a new"
         " host, because mail for all other addresses is refused from then on"
     )
+    return make_warning(text, step) if configuration.database else make_error(text, step)
 
 
 def _judge_stuck_work(service: ExaminedService, work: StuckWork, step: str) -> DoctorFinding:

@@ -7,7 +7,7 @@ from twisted.internet.defer import fail, succeed
 
 from sora.admin.doctor.examination import CHECKS
 from sora.core.account_states import AccountKind
-from sora.core.errors import ObjectStoreUnavailable
+from sora.core.errors import DatabaseEmpty, ObjectStoreUnavailable
 from sora.host.checks.host_probe import DiskSpace, WaitingMail
 from sora.host.configuration_check import RemarkSeverity
 from sora.host.reports.history import FindingHistory
@@ -44,6 +44,13 @@ class HostTests(DoctorTestCase):
     def test_doctor_reports_an_unreachable_database(self) -> None:
         self.service |= {"storage": None, "storage_problem": "127.0.0.1:5432: Connection refused"}
         self.assert_next_step("config check --connect --config /etc/sora.toml", about="127.0.0.1:5432")
+
+    def test_database_without_an_account_is_an_error_only_if_it_is_embedded(self) -> None:
+        self.patch(self.storage.store.accounts, "require_accounts", lambda: fail(DatabaseEmpty("it has no account")))
+        self.assert_next_step("mount the disk", about="has no account")
+        self.config_text += '[database]\nhosts = ["127.0.0.1"]\n'
+        [finding] = self.examine("storage")
+        self.assertEqual((finding.text, finding.severity), ("database: it has no account", WARNING))
 
     def test_doctor_reports_a_closed_imaps_port(self) -> None:
         self.host.closed_ports = {993}
