@@ -88,3 +88,8 @@ class ItemGuardTests(unittest.SynchronousTestCase):
             self.clock.advance(30)
             shown.append(self.list_stuck())
         self.assertEqual(shown, [[], [(ALL_WORK, "late")], []])
+
+    def test_success_ends_a_report_from_before_a_restart(self) -> None:
+        self.successResultOf(self.stuck.delay("job", [ALL_WORK, "a"], "403", shown=60.0))
+        self.successResultOf(aio.start(self.guard.withdraw(ALL_WORK)))
+        self.assertEqual(self.successResultOf(self.stuck.list_items("job")), ["a"])

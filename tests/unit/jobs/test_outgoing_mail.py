@@ -333,6 +333,12 @@ class RelayTests(RelayTestCase):
         self.clock.advance(0.2)
         self.assertEqual(len(self.carrier.letters), 1)
 
+    def test_first_answer_ends_an_outage_from_before_a_restart(self) -> None:
+        self.successResultOf(self.store.outbox.record_relay_state("Connection refused", 5.0))
+        self.carrier.answer = lambda _: fail(CarrierPostponed("451 later"))
+        self.add()
+        self.assertEqual([one.error for one in self.successResultOf(self.store.outbox.list_destinations())], [None])
+
     def test_relayed_mail_is_not_resent_after_a_database_outage(self) -> None:
         sent, failures = self.store.outbox.record_sent, [DatabaseUnavailable("away"), DatabaseUnavailable("away")]
         self.patch(
