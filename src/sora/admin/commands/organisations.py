@@ -70,7 +70,8 @@ def list_all(invocation: Invocation, *, as_json: bool) -> None:
         print_json(found)
         return
     for one in found:
-        print_text(f"{', '.join(one.domains)}: {_format_state(one)}, accounts: {sum(attrs.astuple(one.accounts))}")
+        line = f"{', '.join(one.domains)}: {_format_state(one)}, accounts: {sum(attrs.astuple(one.accounts))}"
+        print_text(f"{line}, a customer" if one.is_customer else line)
 
 
 @reads_only()

@@ -21,7 +21,7 @@ class OrganisationCommandTests(CliTestCase):
             "max accounts:   5\nmax recipients: no limit\npeople are:     strangers\n",
             self.run_words("show shop.example"),
         )
-        self.assertEqual(self.run_words("list"), "shop.example: prepared, accounts: 1\n")
+        self.assertEqual(self.run_words("list"), "shop.example: prepared, accounts: 1, a customer\n")
 
     def test_unlocking_a_mistyped_domain_warns(self) -> None:
         self.assertIn("was unknown", self.run_words("set shpo.example --status active"))
