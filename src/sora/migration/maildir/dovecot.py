@@ -206,11 +206,16 @@ class Dovecot:
         options = [word for setting in loaded for word in ("-o", setting)]
         self._run_dsync([*self._link_options(), *options, "backup", "-u", user, f"maildir:{path}"])
 
+    def _list_own_patterns(self) -> list[str]:
+        """Return patterns that together match a user's mailboxes: `*` matches none in a namespace with a prefix."""
+        own = [one for one in self.list_sections("namespace") if one.settings.get("inbox") == "yes"]
+        return ["*", INBOX, f"{own[0].fixed_prefix}*"] if own and own[0].fixed_prefix else ["*"]
+
     def count_mail(self, user: str) -> tuple[int, int, int]:
         """Return the numbers of mailboxes, messages and octets of a user. Raises `PathUnreadable`."""
-        answer = self._run_doveadm(["-f", "tab", "mailbox", "status", "-u", user, "messages vsize", "*"], limit=None)
-        # The first line has the names of the columns.
-        rows = [line.split("\t")[-2:] for line in answer.splitlines()[1:]]
+        command = ["-f", "tab", "mailbox", "status", "-u", user, "messages vsize", *self._list_own_patterns()]
+        # The first line has the names of the columns. INBOX can match several patterns.
+        rows = [line.split("\t")[-2:] for line in set(self._run_doveadm(command, limit=None).splitlines()[1:])]
         return len(rows), sum(int(row[0]) for row in rows), sum(int(row[1]) for row in rows)
 
     def count_messages(self, user: str) -> dict[str, int]:
@@ -261,7 +266,8 @@ class Dovecot:
 
     def assign_uids(self, user: str) -> None:
         """Make Dovecot assign UIDs to all new messages of a user. Raises `PathUnreadable`."""
-        self._run_doveadm(["search", "-u", user, "mailbox", "*", "uid", "1"], limit=None)
+        for pattern in self._list_own_patterns():
+            self._run_doveadm(["search", "-u", user, "mailbox", pattern, "uid", "1"], limit=None)
 
     # ------------------------------------------------------------ moving
 
@@ -290,7 +296,8 @@ class Dovecot:
 
         Otherwise the next delivery would hide changed flags for a while.
         """
-        self._run_doveadm(["index", "-u", user, "*"], limit=None)
+        for pattern in self._list_own_patterns():
+            self._run_doveadm(["index", "-u", user, pattern], limit=None)
 
     def replace_scripts(self, user: str, scripts: Mapping[str, bytes], active: str | None) -> None:
         """Replace all filter scripts of a user; `active` is the active script. Raises `PathUnreadable`."""
