@@ -5,7 +5,7 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from functools import wraps
 from ipaddress import IPv4Network, IPv6Network, ip_network
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar, cast
 
 import click
 
@@ -14,6 +14,7 @@ from sora.admin.client.operation_caller import NULL
 from sora.admin.terminal import print_note
 from sora.core import account_name
 from sora.core.address import find_released_address
+from sora.core.encoding import decode_file_text
 from sora.core.errors import AddressInvalid, NoSuchAccount
 from sora.core.organisation_states import OrganisationState
 from sora.core.units import parse_duration, parse_size
@@ -62,6 +63,17 @@ def parse_new_address(text: str) -> str:
 def parse_listed_address(text: str) -> str:
     """Return an account's address, or a name that `accounts list` shows for an account without an address."""
     return parse_name(text, account_name.parse_listed_name)
+
+
+def read_user_lines(file: BinaryIO) -> list[str]:
+    """Return the lines of the file of `--users`. Raises `click.UsageError` unless it is UTF-8."""
+    try:
+        text = decode_file_text(file.read())
+    except ValueError as error:
+        raise click.UsageError(f"{file.name} {error}") from None
+    if not text.strip():
+        print_note(f"warning: {file.name} is empty, so nothing is copied")
+    return text.split("\n")
 
 
 def parse_domain(text: str) -> str:

@@ -22,6 +22,7 @@ from sora.admin.parameters import (
     parse_listed_address,
     patterns_option,
     progress_option,
+    read_user_lines,
 )
 from sora.admin.terminal import dry_run_option, json_option
 from sora.core.errors import SoraError
@@ -86,7 +87,7 @@ def read_users(email: str | None, path: str | None, users: Any) -> list[tuple[st
     if email is not None or path is not None:
         raise click.UsageError("--users excludes --email and --path")
     pairs = []
-    for number, line in enumerate(users, 1):
+    for number, line in enumerate(read_user_lines(users), 1):
         try:
             words = shlex.split(line, comments=True)
         except ValueError as error:
@@ -129,7 +130,7 @@ users_options: Final = (
     click.option("--email", help="The account, by any of its addresses.", type=ACCOUNT_TEXT),
     click.option("--path", "--maildir-path", "path", type=click.Path(file_okay=False), help="The Maildir."),
     click.option(
-        "--users", type=click.File("r"), help="A file with several accounts: an address and a path on each line."
+        "--users", type=click.File("rb"), help="A file with several accounts: an address and a path on each line."
     ),
     jobs_option,
     patterns_option,

@@ -15,6 +15,7 @@ from sora.admin.parameters import (
     parse_listed_address,
     patterns_option,
     progress_option,
+    read_user_lines,
     size_callback,
 )
 from sora.admin.terminal import dry_run_option, json_option, print_text
@@ -48,7 +49,7 @@ def _parse_host(text: str) -> str:
 @click.option("--user", help="The user name on the other server. Default: the address.", type=RECORDED_TEXT)
 @click.option(
     "--users",
-    type=click.File("r"),
+    type=click.File("rb"),
     help="A file with several accounts: the address here and the user name there on each line.",
 )
 @click.option(
@@ -189,7 +190,7 @@ def _read_users(email: str | None, user: str | None, users: Any) -> list[tuple[s
     if email is not None or user is not None:
         raise click.UsageError("--users excludes --email and --user")
     pairs = []
-    for number, line in enumerate(users, 1):
+    for number, line in enumerate(read_user_lines(users), 1):
         words = line.partition("#")[0].split()
         if len(words) > 2:
             raise click.UsageError(f"{users.name}:{number}: write an address here, and its name there")

@@ -1,4 +1,4 @@
-"""No two accounts share the path of their filter scripts."""
+"""Imports for several accounts: their list, and the paths of their filter scripts."""
 
 import re
 
@@ -6,7 +6,7 @@ import click
 from twisted.internet.defer import maybeDeferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from sora.admin.migration.maildir_commands import find_sieve_paths
+from sora.admin.migration.maildir_commands import find_sieve_paths, read_users
 from sora.migration.maildir.scripts import write_scripts
 from sora.storage.disk.file_threads import FileThreads
 from tests.unit.admin.cli_case import USER, CliTestCase
@@ -45,3 +45,17 @@ class ManyUsersTests(CliTestCase):
         self.assertEqual(
             re.findall(r"(\S+): .* copied, 1 (.*)", result.stdout), [(USER, "filter scripts"), (users[2], "problems")]
         )
+
+    def test_list_of_users_may_begin_with_a_byte_order_mark(self) -> None:
+        (users := self.folder / "users").write_text(f"{USER} Müller\r\n", "utf-8-sig")
+        with users.open("rb") as file:
+            self.assertEqual(read_users(None, None, file), [(USER, "Müller")])
+
+    def test_list_of_users_in_another_encoding_is_refused(self) -> None:
+        for encoding, words in (("utf-16", ["import-maildir"]), ("cp1252", ["pull", "--host", "127.0.0.1"])):
+            (users := self.folder / "users").write_text(f"{USER} Müller\n", encoding)
+            self.assertIn("as UTF-8", self.admin(*words, "-c", str(self.config), "--users", str(users)).stderr)
+
+    def test_empty_list_of_users_gives_a_warning(self) -> None:
+        (users := self.folder / "users").touch()
+        self.assertIn("is empty", self.admin("import-maildir", "-c", str(self.config), "--users", str(users)).stderr)
