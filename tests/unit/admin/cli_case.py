@@ -65,6 +65,9 @@ class MemoryStorage:
 class CliTestCase(unittest.SynchronousTestCase):
     """Runs commands."""
 
+    reactor_runs = 0
+    """How often the last command has started the reactor. A real one starts only once."""
+
     def setUp(self) -> None:
         self.clock = Clock()
         self.clock.advance(10 * 86_400)
@@ -96,9 +99,14 @@ class CliTestCase(unittest.SynchronousTestCase):
         return value
 
     def admin(self, *arguments: str, stdin: str | bytes | None = None) -> Result:
+        def run(work: Any) -> Any:
+            self.reactor_runs += 1
+            return self._run_now(work)
+
+        self.reactor_runs = 0
         invocation = Invocation(
             open_storage=self._open,
-            run=self._run_now,
+            run=run,
         )
         return CliRunner().invoke(main, list(arguments), input=stdin, obj=invocation)
 

@@ -235,9 +235,14 @@ def set_targets(
 @pass_invocation
 def show_forward(invocation: Invocation, *, email: str, as_json: bool) -> None:
     """Show where the mail for ADDRESS goes."""
-    forward = invocation.call(get_forward, email=email)
+
+    async def work(api: OperationCaller) -> tuple[CheckedForward, AccountState | None]:
+        forward = await api(get_forward, email=email)
+        return forward, (await api(get_account, email=email)).state if forward.members_may_send else None
+
+    forward, state = invocation.run_with_api(work)
     _print_forward(forward, as_json=as_json)
-    if forward.members_may_send and not (rules := invocation.call(get_account, email=email).state.rules).sends_mail:
+    if state is not None and not (rules := state.rules).sends_mail:
         print_note(
             f"warning: nobody can send as {email}, because the account {rules.description}; see `sora-admin teams`"
         )

@@ -7,10 +7,11 @@ from typing import Any, Final
 import click
 
 from sora.admin.audit_rules import reads_only
+from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.invocation import REFUSED, Invocation, pass_invocation
 from sora.admin.parameters import address_callback, moment_callback
 from sora.admin.terminal import json_option, make_visible, print_json, print_note, print_text
-from sora.administration.operations.trace import TracedMessage, list_waiting_messages, trace_message
+from sora.administration.operations.trace import TracedMessage, TracedMessages, list_waiting_messages, trace_message
 from sora.core.units import format_duration
 from sora.storage.interfaces.deliveries import DeliveryFate
 from sora.storage.interfaces.outbox import OutboxState
@@ -56,13 +57,19 @@ def trace(invocation: Invocation, /, *, as_json: bool, **sought: Any) -> None:
     """
     if not (sought["queue_id"] or sought["message_id"] or sought["recipient"] or sought["sender"]):
         raise click.UsageError("name --queue-id, --message-id, --recipient or --sender")
-    result = invocation.call(trace_message, **sought)
+
+    async def work(api: OperationCaller) -> tuple[TracedMessages, bool]:
+        traced = await api(trace_message, **sought)
+        return traced, await _has_waiting_messages(api, sought["sender"], sought["recipient"])
+
+    result, is_waiting = invocation.run_with_api(work)
     for message in result.messages:
         if as_json:
             print_json(message)
         else:
             _print_message(message)
-    _mention_waiting_messages(invocation, sought["sender"], sought["recipient"])
+    if is_waiting:
+        print_note("mail with these addresses still waits in sora's queue: see `sora-admin relay list`")
     if not result.messages:
         retention = invocation.load_configuration().cleanup.delivery_retention
         retention_text = (
@@ -78,12 +85,12 @@ def trace(invocation: Invocation, /, *, as_json: bool, **sought: Any) -> None:
         print_note("there are more; use --limit, or --since and --until")
 
 
-def _mention_waiting_messages(invocation: Invocation, sender: str | None, recipient: str | None) -> None:
-    """Point to the outgoing queue, whose messages the trace gets only when they are sent or given up."""
-    if sender or recipient:
-        queued = invocation.call(list_waiting_messages, sender=sender, to=recipient).messages
-        if any(message.state is not OutboxState.FAILED for message in queued):
-            print_note("mail with these addresses still waits in sora's queue: see `sora-admin relay list`")
+async def _has_waiting_messages(api: OperationCaller, sender: str | None, recipient: str | None) -> bool:
+    """Search the outgoing queue, whose messages the trace gets only when they are sent or given up."""
+    if not (sender or recipient):
+        return False
+    queued = await api(list_waiting_messages, sender=sender, to=recipient)
+    return any(message.state is not OutboxState.FAILED for message in queued.messages)
 
 
 def _print_message(message: TracedMessage) -> None:

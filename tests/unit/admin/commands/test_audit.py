@@ -203,6 +203,7 @@ class AuditTests(CliTestCase):
             ("--sender", "example.net"),
         ):
             first, second = self.command("messages", "trace", *known).splitlines()
+            self.assertLessEqual(self.reactor_runs, 1)
             self.assertEqual(first, f"1970-01-11 12:00:00 4VfX from <eve@example.net> to {USER}: refused: no")
             self.assertEqual(second, "    filter: refuse: no (main:3)")
         fields = json.loads(self.command("messages", "trace", "--queue-id", "4VfX", "--json"))

@@ -61,6 +61,7 @@ class TeamCommandTests(CliTestCase):
         self.assertNotIn("nobody can send", self.run_words(f"forwards show {BOB}").stderr)
         self.run_words(f"accounts update --email {BOB} --status suspended")
         self.assertIn("nobody can send", self.run_words(f"forwards show {BOB}").stderr)
+        self.assertLessEqual(self.reactor_runs, 1)
 
     def test_right_to_send_is_granted_listed_and_revoked(self) -> None:
         self.assertEqual(self.run_words(f"send-as grant {ANN} {BOB}").stdout, f"may send as {ANN}: {BOB}\n")
