@@ -123,6 +123,7 @@ function describeOperation({ action, email, mailbox, messages }, { name, values 
   // Every new account gets these.
   if (key === "audit.created") for (const one of ["name", "password", "password_hash"]) delete given[one];
   const changes = email && WITH_CHANGES.test(name) ? listChanges(given, email) : [];
+  if (key === "audit.person-left" && given.successor) changes.push(["audit.forward", { list: String(given.successor) }]);
   const named = {
     count: messages,
     folder: nameMailbox(mailbox || formatList(given.mailbox)),

@@ -22,6 +22,7 @@ OLD_RECORDS = (
     ("accounts update", "email=b@x make_primary=True", "made b@x the main address."),
     ("accounts update", "added=c@x,d@x quota=2gb", "added c@x, d@x to the addresses of a@x."),
     ("accounts delete", "purge=True", "deleted a@x for good."),
+    ("accounts leave", "successor=b@x", "forwarded a@x to b@x."),
     ("acl revoke", "identifier=b@x mailbox=Old plans", "stopped sharing Old plans of a@x with b@x."),
     ("add member", "PUT /api/v1/groups/%24all%40x/members/a@x", "added a@x to $all@x."),
     ("update profile", "PATCH /api/v1/profiles/a@x: shares=b@x:Plans:lrs", "shared Plans of a@x with b@x"),
