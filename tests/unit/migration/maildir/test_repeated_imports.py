@@ -107,6 +107,11 @@ class SettingsTests(RepeatedImportCase):
             self.assertIn("whether it is still active", self.run_round(sieve_path=None, scripts=listing).problems[-1])
             self.assertEqual(self.read_settings(), ("away", {BOB: "lr"}, True))
 
+    def test_rights_stay_while_their_folder_cannot_be_read(self) -> None:
+        self.work.symlink_to(self.work.rename(self.made.path.with_name("outside")))
+        self.assertIn("links are not followed", self.run_round().problems[0])
+        self.assertEqual(self.read_rights(), {BOB: "lr"})
+
     def test_settings_of_an_excluded_mailbox_stay(self) -> None:
         self.end_all_there()
         self.assert_balance(self.run_round(excluded=("Work",), delete=True), source=2, left_out=2)

@@ -67,6 +67,10 @@ class CustomerTests(OrganisationCase):
         undone = self.call_ok("PUT", "/default-owner", {"is_customer": False})
         self.assertEqual(undone["domains"], ["new.example", "third.example"])
 
+    def test_only_undoing_the_default_owner_warns_that_members_stay_addresses(self) -> None:
+        self.assertEqual(self.read_notice("PUT", "/default-owner", {"is_customer": True}), "")
+        self.assertIn("doctor forwards", self.read_notice("PUT", "/default-owner", {"is_customer": False}))
+
     def test_members_that_a_new_owner_has_made_addresses_stay_so_until_they_are_entered_anew(self) -> None:
         self.create(KIM)
         self.save_list(KIM, ANN)

@@ -81,8 +81,9 @@ class OperatorsApiTests(ApiTestCase):
         self.worker_replies["backends list"] = [[BACKEND], None, [away]]
         self.assertEqual(self.call_ok("GET", "/proxy/backends"), {"backends": [{**away, "connections": 4}]})
         self.worker_replies["backends maintenance"] = [3, None]
-        self.assertEqual(self.call_ok("POST", "/proxy/backends/one%3A143/maintenance"), {"connections": 3})
-        self.assertEqual(self.commands[-1], ("backends maintenance", {"backend": "one:143"}))
+        drained = self.call_ok("POST", "/proxy/backends/one%3A143/maintenance")
+        self.assertEqual(drained, {"connections": 3, "unserved_proxies": []})
+        self.assertIn(("backends maintenance", {"backend": "one:143"}), self.commands)
 
     def test_admin_api_can_set_and_delete_the_backend_affinity_of_a_user(self) -> None:
         self.worker_replies["affinity list"] = [{ANN: "one:143"}, None]
