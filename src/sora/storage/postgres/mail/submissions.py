@@ -66,7 +66,7 @@ FROM find_organisation(domain_of(%(account)s)) WHERE state NOT IN {format_states
 _REFUSE_STOPPED: Final = f"""
 SELECT refuse_change('no mail leaves an organisation that is ' || state) {_STOPPED_ORGANISATION} UNION ALL
 SELECT refuse_change('mail cannot be sent from ' || domain || ' until the provider activates it')
-  FROM domains WHERE domain = lower(split_part(%(sender)s, '@', -1)) AND is_prepared
+  FROM domains WHERE domain = lower(split_part(%(sender)s, '@', -1) COLLATE "C") AND is_prepared
 """
 _COUNT: Final = SqlStatement(f"""
 SELECT count_recipients(id, %(messages)s::bigint[], %(hourly_max)s) FROM accounts
