@@ -1,4 +1,7 @@
-"""Finds the names of mailboxes in a script, and replaces them without changing the rest of its text."""
+"""Finds the names of mailboxes in a script, and replaces them without changing the rest of its text.
+
+It also finds the other names that depend on the server: those of global scripts.
+"""
 
 import re
 from bisect import bisect_left
@@ -60,6 +63,21 @@ def replace_mailbox_names(script: bytes, translate: Callable[[ScriptMailbox], st
             if (new_name := translate(ScriptMailbox(name, text.find_line(at), must_exist))) != name:
                 names[at] = new_name
     return _replace_strings(script, text, names) if names else script
+
+
+def list_global_includes(script: bytes) -> list[str]:
+    """Return the names of the server's scripts that a script includes (RFC 6609 3.2)."""
+    try:
+        nodes = _list_nodes(parse_script(ScriptText(decode_script(script)[0])))
+    except ScriptInvalid:
+        return []
+    return [
+        strings.values[0]
+        for node in nodes
+        if node.name == "include"
+        and any(isinstance(tag, TagToken) and tag.name == ":global" for tag in node.arguments)
+        and isinstance(strings := node.arguments[-1], StringList)
+    ]
 
 
 def _list_nodes(commands: Sequence[SyntaxNode]) -> list[SyntaxNode]:

@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from sora.mail.account_report import AccountReport
 from sora.mail.account_settings import SavedScript, read_scripts
 from sora.migration.maildir.dovecot import Dovecot
+from sora.migration.maildir.dovecot_survey import DovecotSurvey
 from sora.migration.maildir.import_options import ImportOptions
 from sora.migration.maildir.move_directions import MoveTools
 from tests.integration.clients.dovecot_server import SERVICES, start
@@ -172,3 +173,32 @@ class DovecotLayoutTests(AccountCase):
         dovecot = Dovecot(str(self.config))
         dovecot.restore_copy(ANN, str(self.data / "staging" / ANN))
         self.assertEqual(dovecot.count_messages(ANN), {"INBOX": 1, "INBOX/Post": 1})
+
+    def assert_filter_survives_the_default_separator(self, mail: str, name: str) -> None:
+        self.start_dovecot(mail)
+        self.config.write_text(self.config.read_text().replace("separator = /", ""))
+        self.add_mail(name)
+        self.run_doveadm("sieve", "put", "-u", ANN, "-a", "rules", text=SCRIPT.replace("Post", name))
+        self.assertEqual(self.migrate().remarks, [])
+        dovecot = Dovecot(str(self.config))
+        location = dovecot.find_mail_location(ANN, staging=str(self.data / "staging"), copies=False)
+        self.assertEqual(DovecotSurvey(dovecot, ANN, location).find_naming().find_foreign_name("Post/Old", ()), name)
+
+    @long_test
+    def test_default_separator_of_mdbox_is_the_slash(self) -> None:
+        self.assert_filter_survives_the_default_separator("mdbox:~/mdbox", "Post/Old")
+
+    @long_test
+    def test_default_separator_of_a_maildir_that_must_be_copied_is_the_dot(self) -> None:
+        self.assert_filter_survives_the_default_separator("maildir:~/Maildir:CONTROL=~/control", "Post.Old")
+
+    @long_test
+    def test_global_rights_and_included_global_scripts_are_named(self) -> None:
+        self.start_dovecot("maildir:~/Maildir", "acl = vfile:DATA/rights")
+        (self.data / ANN / ".dovecot.sieve").write_text('require "include"; include :global "firm"; include "own";')
+        report = self.migrate()
+        self.assertEqual(
+            [remark.partition(": ")[2] for remark in report.remarks],
+            ["it includes 'firm': copy that to sieve.global_path"],
+        )
+        self.assertRegex(report.open_balance().verdict, "global scripts .* rights that Dovecot's configuration")

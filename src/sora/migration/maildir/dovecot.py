@@ -175,6 +175,10 @@ class Dovecot:
         probe_path = next(filter(None, (self._ask_control_folder(user, name) for name in _PROBE_NAMES)), "")
         return {f"{path}/.x": FolderLayout.DOTS, f"{path}/x": FolderLayout.FOLDERS}.get(probe_path)
 
+    def ask_default_separator(self, user: str, prefix: str) -> str:
+        """Return the separator of a namespace that sets none: a dot for the layout Maildir++, and else a slash."""
+        return "." if "/.x.y/" in self._ask_control_folder(user, f"{prefix}x.y") + "/" else "/"
+
     def _ask_control_folder(self, user: str, mailbox: str) -> str:
         """Return the folder with the UID list of a mailbox; empty if the name belongs to no namespace."""
         try:

@@ -6,6 +6,7 @@ Everything here blocks.
 import os
 import re
 from collections.abc import Sequence
+from functools import cached_property
 from pathlib import Path
 from typing import Final
 
@@ -75,13 +76,19 @@ class DovecotSurvey:
         namespaces = (one for one in self.dovecot.list_sections("namespace") if one.settings.get("inbox") == "yes")
         return next(namespaces, DovecotSection("namespace", "inbox"))
 
+    @cached_property
+    def _default_separator(self) -> str:
+        if self.location.is_copy:
+            # The layout of the copy says nothing about that of the original.
+            return self.dovecot.ask_default_separator(self.user, self._find_inbox_namespace().fixed_prefix)
+        return "." if self.location.layout is FolderLayout.DOTS else "/"
+
     def find_naming(self) -> ForeignNaming:
         """Return how Dovecot writes the names of the user's mailboxes."""
         main = self._find_inbox_namespace()
         aliases = [one for one in self.dovecot.list_sections("namespace") if not (one.is_shared or one.location)]
-        default = "." if self.location.layout is FolderLayout.DOTS else "/"
         prefixes = dict.fromkeys(namespace.fixed_prefix for namespace in (main, *aliases))
-        return ForeignNaming(main.settings.get("separator") or default, tuple(prefixes))
+        return ForeignNaming(main.settings.get("separator") or self._default_separator, tuple(prefixes))
 
     def list_automatic_mailboxes(self) -> dict[str, bool]:
         """Return the names here of the mailboxes with the setting `auto`, and whether that subscribes to them."""
@@ -104,6 +111,8 @@ class DovecotSurvey:
     def add_to_balance(self, report: AccountReport, excluded: Sequence[str]) -> None:
         """Account for what the Maildir lacks, and name the mailboxes that Dovecot has renamed in its copy."""
         self._add_server_scripts(report)
+        if self._has_server_rights():
+            report.open_balance().add_exception("any rights that Dovecot's configuration gives or denies")
         if not self.location.is_copy and len(self.dovecot.list_sections("namespace")) < 2:
             return
         try:
@@ -144,6 +153,14 @@ class DovecotSurvey:
         if is_excluded(name.replace(self.find_naming().separator or "/", "/"), excluded):
             return OmissionReason.EXCLUDED
         return None if count else OmissionReason.EMPTY_ELSEWHERE
+
+    def _has_server_rights(self) -> bool:
+        """Tell whether rights also come from elsewhere than each mailbox's own list."""
+        return bool(self.dovecot.list_sections("acl")) or any(
+            plugin.settings.get("acl", "").startswith("vfile:/")
+            or plugin.settings.get("acl_defaults_from_inbox") == "yes"
+            for plugin in self.dovecot.list_sections("plugin")
+        )
 
     def _add_server_scripts(self, report: AccountReport) -> None:
         balance = report.open_balance()

@@ -1,6 +1,7 @@
 """Makes the imported filter scripts of an account follow their source, and accounts for each of them."""
 
 import hashlib
+import os
 import unicodedata
 from collections.abc import Mapping
 from functools import cached_property, partial
@@ -14,8 +15,9 @@ from sora.mail.account_report import AccountReport
 from sora.mail.import_balance import BalanceLine, OmissionReason
 from sora.migration.bulk_run import BulkRun
 from sora.migration.maildir.import_options import ImportOptions
-from sora.migration.maildir.scripts import MaildirScript, ScriptListing
+from sora.migration.maildir.scripts import SCRIPT_ENDING, MaildirScript, ScriptListing
 from sora.migration.settings_merge import ImportedSetting, SettingsMerge
+from sora.sieve.mailbox_names import list_global_includes
 from sora.storage.interfaces.mail_store import MailStore
 
 if TYPE_CHECKING:
@@ -100,6 +102,7 @@ class ScriptImport:
         if not (listing.scripts or listing.is_complete):
             self._report_unknown_activity(here)
             return
+        self._report_missing_includes()
         self._begin_record(listing, source, here)
         usable = await self._store_scripts(source, here, line)
         if listing.is_complete or source.active:
@@ -108,6 +111,14 @@ class ScriptImport:
             self._report_unknown_activity(here)
         if listing.is_complete:
             await self._delete_scripts(here)
+
+    def _report_missing_includes(self) -> None:
+        folder = self._run.configuration.sieve.global_path
+        for script in self._scripts.values():
+            for name in list_global_includes(script.text):
+                if folder is None or not os.path.isfile(folder / f"{name}{SCRIPT_ENDING}"):
+                    self._report.add_remark(script.file, f"it includes {name!r}: copy that to sieve.global_path")
+                    self._report.open_balance().add_exception("the global scripts that the notes name")
 
     def _report_unknown_activity(self, here: AccountScripts) -> None:
         if here.active and here.active in self._merge.get_recorded_keys(ImportedSetting.SCRIPT):
