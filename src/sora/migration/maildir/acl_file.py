@@ -4,13 +4,13 @@ Each line is `<identifier> <rights>`. A minus ahead of the identifier takes the 
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 import attrs
 
 from sora.core.errors import AddressInvalid
-from sora.core.rights import Rights, format_rights, parse_rights
+from sora.core.rights import NO_RIGHTS, Rights, format_rights, parse_rights
 from sora.migration.safe_files import split_lines
 from sora.storage.interfaces.grants import ANYONE, GROUP_PREFIX, AclEntry, parse_identifier
 
@@ -51,7 +51,7 @@ def parse_acl(data: bytes, domain: str) -> tuple[list[AclFileLine], list[str]]:
     entries = []
     complaints = []
     for line in split_lines(data):
-        if not line.strip():
+        if not line.strip() or line.startswith("#"):
             continue
         quoted = _QUOTED_NAME.match(line)
         grantee, rest = (
@@ -85,6 +85,27 @@ def parse_acl(data: bytes, domain: str) -> tuple[list[AclFileLine], list[str]]:
             continue
         entries.append(AclFileLine(identifier, rights, negative))
     return entries, complaints
+
+
+def deny_overridden_rights(lines: Sequence[AclFileLine]) -> tuple[list[AclFileLine], list[str]]:
+    """Return entries that give no user more than Dovecot does, and complaints about groups that get more.
+
+    Here, all entries for a user add up. In Dovecot, the user's own entry replaces those of groups, and these replace
+    that of anyone. A group gets no negative entry, which would also deny what its members have from elsewhere.
+    """
+    granted = {line.identifier: line.rights for line in lines if not line.negative}
+    denied = {line.identifier: line.rights for line in lines if line.negative}
+    public = granted.get(ANYONE, NO_RIGHTS)
+    general = public.union(*(rights for name, rights in granted.items() if name.startswith(GROUP_PREFIX)))
+    complaints = []
+    for name, rights in granted.items():
+        if name.startswith(GROUP_PREFIX):
+            if gained := public - rights - denied.get(name, NO_RIGHTS):
+                complaints.append(f"{name!a} also has the rights of anyone here ({format_rights(gained)})")
+        elif name != ANYONE and (gained := general - rights):
+            denied[name] = denied.get(name, NO_RIGHTS) | gained
+    negatives = [AclFileLine(name, rights, negative=True) for name, rights in denied.items()]
+    return negatives + [line for line in lines if not line.negative], complaints
 
 
 def format_acl(entries: Iterable[AclEntry]) -> bytes:

@@ -135,6 +135,10 @@ class SettingsImport:
             self._report.add_problem(f"{path}/{name}".lstrip("/"), str(error))
             return None
 
+    def _is_export(self) -> bool:
+        """Tell whether sora has written the Maildir."""
+        return bool(self._read_file(SPECIAL_USES_FILE))
+
     def _read_either_file(self, dovecots: str, couriers: str, path: str = "") -> tuple[str, bytes | None]:
         """Return the name and the content of Dovecot's file or, without one, of Courier's."""
         data = self._read_file(dovecots, path)
@@ -165,7 +169,7 @@ class SettingsImport:
                 listed.add(names.find_present_name(name))
         if is_first:
             unused = {name for name, row in before.items() if row.uid_next == 1 and (row.special_use or name == INBOX)}
-            is_dovecots = file == subscriptions_file.FILE_NAME and not self._read_file(SPECIAL_USES_FILE)
+            is_dovecots = file == subscriptions_file.FILE_NAME and not self._is_export()
             if is_dovecots and not self._options.is_part_of_move:
                 # Dovecot cannot be asked, and its list lacks the mailboxes with `auto = subscribe`.
                 unused -= set(names.chosen.values()) - {INBOX}
@@ -227,6 +231,9 @@ class SettingsImport:
         if data is None:
             return None
         lines, complaints = acl_file.parse_acl(data, self._account.address.rpartition("@")[2])
+        if lines and file == acl_file.FILE_NAME and (self._options.is_part_of_move or not self._is_export()):
+            lines, widened = acl_file.deny_overridden_rights(lines)
+            complaints += widened
         for text in complaints:
             self._report.add_remark(f"{path}/{file}".lstrip("/"), text)
             self._report.open_balance().add_exception(NOTED_RIGHTS_TEXT)

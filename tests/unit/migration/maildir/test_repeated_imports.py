@@ -45,7 +45,7 @@ class RepeatedImportCase(AccountCase):
 
     def read_rights(self, name: str = "Work") -> dict[str, str]:
         entries = self.get_result(self.store.grants.read_acl_entries(self.row(name).id))
-        return {entry.identifier: format_rights(entry.grant.rights) for entry in entries}
+        return {"-" * entry.grant.negative + entry.identifier: format_rights(entry.grant.rights) for entry in entries}
 
 
 class SettingsTests(RepeatedImportCase):
@@ -132,6 +132,28 @@ class SettingsTests(RepeatedImportCase):
         self.end_all_there()
         self.run_round()
         self.assertEqual(self.read_rights(), {})
+
+    def test_users_own_entry_overrides_wider_ones_as_in_dovecot(self) -> None:
+        for text, rights in (
+            ("anyone lr\nuser=bob \n", {"anyone": "lr", f"-{BOB}": "lr"}),
+            ("anyone lrw\nuser=bob l\n-user=bob i\n", {"anyone": "lrw", BOB: "l", f"-{BOB}": "rwi"}),
+            ("# A comment\nanyone l\nuser=bob lr\nuser=carl lrw\n", {"anyone": "l", BOB: "lr", CARL: "lrw"}),
+        ):
+            (self.work / "dovecot-acl").write_text(text)
+            self.assertEqual((self.run_round().remarks, self.read_rights()), ([], rights))
+
+    def test_group_is_overridden_by_a_user_and_named_if_anyone_has_more(self) -> None:
+        (self.work / "dovecot-acl").write_text("anyone lr\ngroup=temps li\nuser=bob lr\n")
+        self.assertIn("also has the rights of anyone here (r)", self.run_round().remarks[0])
+        self.assertEqual(self.read_rights()[f"-{BOB}"], "i")
+
+    def test_entries_of_courier_and_of_an_export_add_up(self) -> None:
+        (self.work / "dovecot-acl").unlink()
+        (self.work / "courierimapacl").write_text("anyone lr\nuser=bob i\n")
+        self.run_round()
+        self.export_maildir()
+        self.run_round(again=True)
+        self.assertEqual(self.read_rights(), {"anyone": "lr", BOB: "i"})
 
     def test_new_mailbox_does_not_inherit_imported_rights(self) -> None:
         self.made.mailbox(".Work.Private", 1_600_000_003, uid_next=1)
