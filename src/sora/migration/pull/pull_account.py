@@ -18,7 +18,7 @@ from sora.mail.import_balance import OmissionReason
 from sora.mail.storing.batches import is_fatal
 from sora.mail.storing.importing import IMPORT_ACTOR, is_below_trash
 from sora.migration.bulk_run import BulkRun
-from sora.migration.mailbox_patterns import find_omission, is_excluded
+from sora.migration.mailbox_patterns import find_omission
 from sora.migration.pull.names import (
     MailboxToPull,
     choose_mailbox,
@@ -31,6 +31,7 @@ from sora.migration.pull.pull_mailbox import MailboxPull
 from sora.migration.pull.pull_progress import PullProgress, PullProgressStore
 from sora.migration.pull.pulled_messages import NO_MAILBOX
 from sora.migration.pull.remote import RemoteReader
+from sora.migration.pull.remote_answers import RemoteMailbox
 from sora.migration.pull.remote_changes import delete_gone_messages
 from sora.migration.pull.remote_session import RemoteAccount, RemoteAway, RemoteRefused, RemoteSession
 from sora.migration.pull.source_identity import find_former_source, is_own_account
@@ -172,7 +173,7 @@ class AccountPull:
             reason = OmissionReason.SHARED
         elif remote.session.is_gmail and choice.is_view and not choice.has_all_mail:
             reason = OmissionReason.SECOND_VIEW
-        elif omission := find_omission([choice.name, name], options.patterns, options.excluded):
+        elif omission := self._find_omission(choice.name, choice.remote):
             reason = omission
         else:
             return False
@@ -181,6 +182,14 @@ class AccountPull:
         balance.count_mailbox(count)
         balance.leave_out(name, reason, messages=count, mailboxes=1)
         return True
+
+    def _find_omission(self, local_name: str, remote: RemoteMailbox) -> OmissionReason | None:
+        """Apply the patterns to a mailbox's names here and there. They may have the source's separator."""
+        patterns, excluded = (
+            [*given, *(pattern.replace(remote.separator or "/", "/") for pattern in given)]
+            for given in (self._options.patterns, self._options.excluded)
+        )
+        return find_omission([local_name, decode_name(remote)], patterns, excluded)
 
     async def _plan_pull(self, choice: MailboxToPull) -> MailboxPull:
         context = self._context
@@ -201,8 +210,13 @@ class AccountPull:
         """Return the records of mailboxes that the source no longer lists, with all messages marked as gone."""
         records, listed = self._context.records, {choice.record_name for choice in choices}
         heads = [head for head in records.heads.values() if head.source == records.source and head.mailbox]
-        heads = [head for head in heads if not is_excluded(head.chosen_name, self._options.excluded)]
-        vanished = [await records.read_progress(head) for head in heads if head.wire_name not in listed]
+        separator = next((choice.remote.separator for choice in choices if choice.remote.separator), "/")
+        vanished = []
+        for head in (head for head in heads if head.wire_name not in listed):
+            wire_name = head.wire_name.encode("latin-1", "replace")
+            remote = RemoteMailbox(wire_name=wire_name, separator=separator, attributes=frozenset())
+            if self._find_omission(head.chosen_name, remote) is not OmissionReason.EXCLUDED:
+                vanished.append(await records.read_progress(head))
         for progress in vanished:
             progress.head.status = []
             self._context.has_changes |= self._options.delete

@@ -165,6 +165,19 @@ class ProgressTests(ServiceCase):
         self.assert_balance(self.pull(self.service, excluded=("Work",), delete=True), source=4, here=2, left_out=2)
         self.assertEqual(self.count_mail(), {"INBOX": 2, "Work": 2})
 
+    def test_mailbox_can_be_excluded_by_its_name_at_the_source(self) -> None:
+        self.use_prefix()
+        self.pull(self.service)
+        self.service.mail["INBOX.Work.New"] = self.service.mail.pop("INBOX.Work")
+        for pattern in ("INBOX/Work", "INBOX.Work", "Inbox/Work"):
+            self.pull(self.service, excluded=(pattern,), delete=True)
+            self.assertEqual(self.count_mail(), {"INBOX": 2, "Work": 2}, pattern)
+
+    def test_filter_takes_brackets_as_text_and_as_a_set(self) -> None:
+        self.service.mail["[Gmail]/Notes"] = make_mail("Notes", [1])
+        self.pull(self.service, patterns=("[Gmail]/Notes", "[V-Z]*"))
+        self.assertEqual(self.count_mail(), {"[Gmail]/Notes": 1, "Work": 2})
+
     def test_subscription_ends_with_that_of_the_source_only_if_it_answers(self) -> None:
         self.pull(self.service)
         self.service.unsubscribed = {"Work"}
