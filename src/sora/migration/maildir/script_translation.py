@@ -71,12 +71,14 @@ class ForeignNaming:
             is_one_variable = mailbox.has_variables and len(split_references(mailbox.name)) == 1
             name = mailbox.name if is_one_variable or not mailbox.name else translate(mailbox.name)
             rule = f"line {mailbox.line}: {mailbox.name!r}"
-            spellings = {normalize_mailbox_name(name), _decode_name(name)}
+            exists = any(one == INBOX or one in mailboxes for one in (normalize_mailbox_name(name), _decode_name(name)))
             if mailbox.has_variables:
                 if self.separator != SEPARATOR or self.prefixes[0]:
                     remarks.append(f"{rule} has variables: check that their values fit the new names of the mailboxes")
-            elif mailbox.must_exist and not any(one == INBOX or one in mailboxes for one in spellings):
+            elif mailbox.must_exist and not exists:
                 remarks.append(f"{rule} leads to none of the user's mailboxes; mail for a missing one goes to INBOX")
+            elif not exists and self.separator is None and "." in name and SEPARATOR not in name:
+                remarks.append(f"{rule} does not exist yet; if its dots separate levels, add --sieve-separator .")
             return name
 
         return replace_mailbox_names(text, translate_and_check), remarks

@@ -28,3 +28,9 @@ class TranslationTests(SynchronousTestCase):
         text = b'fileinto "A";\nfileinto "X";\nfileinto :create "Y";\nfileinto "${1}"; fileinto "inbox";'
         remarks = DOTS.translate_script(text, str, MAILBOXES)[1]
         self.assertEqual([remark.split()[1:4] for remark in remarks], [["2:", "'X'", "leads"], ["4:", "'${1}'", "has"]])
+
+    def test_future_mailbox_with_dots_is_named_only_if_the_separator_is_unknown(self) -> None:
+        text = b'fileinto :create "Lists.New"; fileinto :create "amazon.de"; fileinto :create "Y";'
+        [remark] = ForeignNaming().translate_script(text, str, MAILBOXES)[1]
+        self.assertRegex(remark, "Lists.New.*--sieve-separator")
+        self.assertEqual(SLASHES.translate_script(text, str, MAILBOXES)[1], [])
