@@ -233,10 +233,10 @@ class ForwardEditor:
     async def _identify_target(self, text: str) -> ForwardTarget:
         if self._may_see(text):
             return await self._look_up_target(text, None)
-        unchecked = self._make_outside_target(text)
-        found = await self._look_up_target(text, unchecked) if self._may_follow(text) else unchecked
+        if not self._may_follow(text):
+            return self._make_outside_target(text)
         # Not even the spelling shows whether an account has the address.
-        return found if found.address == text else unchecked
+        return await self._look_up_target(text, self._make_outside_target(parse_recipient(text).full_address))
 
     async def _may_bind(self, owner: str, target: ForwardTarget) -> bool:
         """Tell whether a forward may follow a new member. The database itself judges those of its own cell."""
