@@ -14,6 +14,7 @@ from sora.protocols.imap.tokens import ImapSyntaxError
 _ERROR_CODES: Final[dict[type[BaseException], tuple[bytes, bytes]]] = {
     ImapSyntaxError: (b"BAD", b""),
     errors.DatabaseUnavailable: (b"NO", b"UNAVAILABLE"),
+    errors.DatabaseEmpty: (b"NO", b"UNAVAILABLE"),
     errors.CommitUnknown: (b"NO", b"UNAVAILABLE"),
     errors.BodyUnavailable: (b"NO", b"UNAVAILABLE"),
     errors.BodyMissing: (b"NO", b"UNAVAILABLE"),
