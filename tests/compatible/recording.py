@@ -26,6 +26,7 @@ from tests.support import warm
 from tests.support.blocking_clients import expect, request, send_by_lmtp
 from tests.support.programs import free_ports
 from tests.support.server import start_sora, stop_sora
+from tests.support.smtp_sink import SmtpSink
 from tests.support.waiting import wait_until
 
 _HOST: Final = "127.0.0.1"
@@ -47,7 +48,8 @@ allow_unsafe = true
 enabled = false
 [auth]
 bcrypt_cost = 10
-# No relay listens, so the queue shows all mail that would leave.
+[relay_queue]
+retry_backoff = ["1d"]
 [relay]
 type = "smtp"
 smtp_host = "127.0.0.1:{relay}"
@@ -70,6 +72,13 @@ SELECT relname, string_agg(quote_ident(attname), ', ') FROM pg_class JOIN pg_att
 _FEEDS: Final = """
 SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND state = 'idle' AND starts_with(query, 'LISTEN')
 """
+
+
+class DeferringRelay(SmtpSink):
+    """Takes no mail, so that the server's queue shows all that would leave."""
+
+    def answer_recipient(self, address: str) -> str:
+        return "452 4.2.2 later"
 
 
 class RowSnapshot:
@@ -115,13 +124,11 @@ class RecordedServer:
     def __init__(self, installation: SampleInstallation, stack: ExitStack) -> None:
         self._installation = installation
         self._folder = Path(tempfile.mkdtemp(prefix="sora-compatible-"))
-        self._ports = dict(zip((*_BASES, "lmtp", "relay"), free_ports(4), strict=True))
+        self._ports = dict(zip((*_BASES, "lmtp"), free_ports(3), strict=True))
         database = server().create()
         places = {"folder": self._folder, "socket": server().directory, "database": database, "key": _KEY}
-        for name, text in {
-            **make_files(installation),
-            "sora.toml": _CONFIGURATION.format_map(places | self._ports),
-        }.items():
+        configuration = _CONFIGURATION.format(relay=stack.enter_context(DeferringRelay()).port, **places, **self._ports)
+        for name, text in {**make_files(installation), "sora.toml": configuration}.items():
             (self._folder / name).write_text(text)
         self._start_server()
         stack.callback(lambda: stop_sora(self._process))
@@ -129,15 +136,29 @@ class RecordedServer:
         for call in installation.list_calls():
             self._ask_as_operator(*call)
         self._send_message(LIST, "for the queue")
-        self._last_queued = self._ask_as_operator("GET", "/relay/queue")["messages"][-1]["id"]
+        self._last_queued = wait_until(self._find_deferred_message, "the relay's answer")
         self._message_id = self._ask_as_operator("GET", f"/accounts/{ANN}/messages")["messages"][0]["id"]
         self.callers = self._sign_callers_in()
         """The header fields of each caller, by the interface and the caller's name."""
+        # Otherwise the audit log of a domain would be empty.
+        self._send_request(
+            "admin-api",
+            "POST",
+            f"/accounts/{ANN}/mailboxes",
+            self.callers["admin-api"]["administrator"],
+            {"name": "Notes"},
+        )
+        # A server writes the trace and the audit log with a delay, or when it stops.
+        stop_sora(self._process)
+        self._start_server()
         self._snapshot = RowSnapshot(database)
 
+    def _find_deferred_message(self) -> int | None:
+        queue = self._ask_as_operator("GET", "/relay/queue?status=pending")["messages"]
+        return next((message["id"] for message in queue if message["error"]), None)
+
     def _start_server(self) -> None:
-        ports = [port for name, port in self._ports.items() if name != "relay"]
-        self._process = start_sora(self._folder / "sora.toml", self._folder / "log", ports=ports)
+        self._process = start_sora(self._folder / "sora.toml", self._folder / "log", ports=self._ports.values())
 
     def _send_request(self, interface: str, method: str, path: str, headers: dict[str, str], body: Any) -> Any:
         return request((_HOST, self._ports[interface]), method, _BASES[interface] + path, headers, body)[:2]
