@@ -160,7 +160,11 @@ def parse_options(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--slowest", type=int, default=0, metavar="N", help="print the times of the N slowest tests")
     parser.add_argument("--record", action="store_true", help="write the durations of a whole run to durations.json")
     parser.add_argument("names", nargs="*", help="packages, modules, classes or tests (all)")
-    return parser.parse_args(arguments)
+    options = parser.parse_args(arguments)
+    is_partial = options.names or options.files or options.quick or options.changed is not None or options.part[1] > 1
+    if options.record and is_partial:
+        parser.error("--record needs a whole run")
+    return options
 
 
 def choose_tests(options: argparse.Namespace, durations: ModuleDurations) -> list[Any]:

@@ -22,7 +22,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with: {fetch-depth: 0, persist-credentials: false}
-      - run: sudo .ci/run ${{ matrix.stage }}
+      - run: sudo .ci/run ${{ matrix.stage }} --debian bookworm
 
   nightly:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'

@@ -23,8 +23,7 @@ def parse_options(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("stage", nargs="?", choices=stages, help=f"by default {', '.join(USUAL_STAGES)}")
     parser.add_argument("part", nargs="?", type=parse_part, metavar="K/N", help="for `long`: one of N equal parts")
     parser.add_argument("--base", default="", metavar="COMMIT", help="for `changed`: where the change starts")
-    # Debian 12 has the oldest Python that sora supports.
-    parser.add_argument("--debian", default="bookworm", metavar="RELEASE", help="by default bookworm")
+    parser.add_argument("--debian", metavar="RELEASE", help="by default bookworm, or this machine if none can be made")
     options = parser.parse_args(arguments)
     if options.part and options.stage != "long":
         parser.error("only the stage `long` has parts")

@@ -7,14 +7,16 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final
 
-from tests.changes import find_base
-from tests.ci.steps import StepRunner
+from tests.changes import find_base, list_changed_files
+from tests.ci.steps import StepFailed, StepRunner
 from tests.contained import FAILED_LOGS
 from tests.documentation.clean_debian import CleanDebian
 from tests.documentation.containers import PACKAGES as ENGINE_PACKAGES
 from tests.support.needs import NEEDS, list_packages
 from tests.support.programs import CHECKOUT, ProgramFailed
 
+USUAL_RELEASE: Final = "bookworm"
+"""Debian 12 has the oldest Python that sora supports."""
 README_PACKAGES: Final = "git make python3 python3-venv"
 USER: Final = "newcomer"
 CLONE: Final = f"/home/{USER}/a clone/sora"
@@ -48,7 +50,7 @@ def install_on_host(packages: str) -> None:
 
 
 def make_minimal_debian(root: Path, release: str) -> CleanDebian:
-    """Return a Debian with a clone. Raises `ProgramFailed` or `OSError` if none can be made."""
+    """Return a Debian with a clone and the uncommitted changes. Raises `ProgramFailed` or `OSError`."""
     if os.geteuid() != 0:
         raise PermissionError("that needs root")
     if not (CHECKOUT / ".git").exists():
@@ -58,17 +60,21 @@ def make_minimal_debian(root: Path, release: str) -> CleanDebian:
     debian.check_nspawn()
     clone = root / CLONE.lstrip("/")
     subprocess.run(["git", "clone", "--quiet", "--no-hardlinks", CHECKOUT, clone], check=True)
-    if changes := subprocess.check_output(["git", "diff-index", "--binary", "HEAD"]):
-        subprocess.run(["git", "apply"], input=changes, cwd=clone, check=True)
+    for name in list_changed_files("HEAD"):
+        (clone / name).unlink(missing_ok=True)
+        if (CHECKOUT / name).is_file():
+            (clone / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(CHECKOUT / name, clone / name, follow_symlinks=False)
     return debian
 
 
 class StageRunner:
     """Runs stages. Where no Debian can be made, their commands run directly on this machine."""
 
-    def __init__(self, steps: StepRunner, folder: Path, release: str) -> None:
-        """The systems are made in `folder`, from a `release` of Debian."""
-        self._steps, self._folder, self._release = steps, folder, release
+    def __init__(self, steps: StepRunner, folder: Path, release: str | None) -> None:
+        """The systems are made in `folder`, from a `release` of Debian. If one is named, no other system will do."""
+        self._steps, self._folder, self._release = steps, folder, release or USUAL_RELEASE
+        self._needs_debian = release is not None
         self._passed_tests = ""
         """The runner's option that leaves out the tests of the stage `changed`, once they have passed."""
 
@@ -124,6 +130,8 @@ class StageRunner:
         try:
             debian = make_minimal_debian(self._folder / "minimal", self._release)
         except (ProgramFailed, OSError) as error:
+            if self._needs_debian:
+                raise StepFailed(f"make a minimal Debian: {error}") from None
             print(f"No minimal Debian can be made here: {error}\nThe commands run directly on this machine instead.")
             self._steps.remarks.append(
                 "Without a Debian, neither the README's requirements nor the package's were tested."

@@ -73,6 +73,9 @@ class StageTests(unittest.SynchronousTestCase):
         self.assertEqual(self.list_steps("long", has_debian=False), ["host make test-long ARGS='--part=1/1 '"])
         self.assertIn("No minimal Debian can be made here: that needs root", self.output.getvalue())
 
+    def test_named_debian_that_cannot_be_made_fails_the_run(self) -> None:
+        self.assertEqual(self.list_steps("long", "--debian", "trixie", failing_text="", has_debian=False), [])
+
     def test_workflow_calls_each_stage_and_each_part(self) -> None:
         lists = re.findall(r"stage: \[(.*)\]", (CHECKOUT / ".github/workflows/tests.yml").read_text())
         usual, nightly = ([ci.parse_options(words.split()) for words in text.split(", ")] for text in lists)
