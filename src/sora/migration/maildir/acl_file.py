@@ -50,6 +50,7 @@ def parse_acl(data: bytes, domain: str) -> tuple[list[AclFileLine], list[str]]:
     """
     entries = []
     complaints = []
+    withheld = NO_RIGHTS
     for line in split_lines(data):
         if not line.strip() or line.startswith("#"):
             continue
@@ -66,7 +67,7 @@ def parse_acl(data: bytes, domain: str) -> tuple[list[AclFileLine], list[str]]:
         kind, _, name = grantee.partition("=")
         if grantee in ("anyone", "authenticated"):
             identifier = ANYONE
-        elif kind in ("user", "group") and name:
+        elif kind in ("user", "group", "group-override") and name:
             try:
                 identifier = parse_identifier(
                     ("" if kind == "user" else GROUP_PREFIX) + (name if "@" in name else f"{name}@{domain}")
@@ -83,29 +84,40 @@ def parse_acl(data: bytes, domain: str) -> tuple[list[AclFileLine], list[str]]:
         except (ValueError, KeyError) as error:
             complaints.append(f"{grantee!a} has an unknown right: {error}")
             continue
-        entries.append(AclFileLine(identifier, rights, negative))
-    return entries, complaints
+        if kind == "group-override":
+            # It replaces all other entries of the group's members, whom sora does not know.
+            withheld |= rights if negative else frozenset(_RIGHTS_BY_NAME.values()) - rights
+            complaints.append(f"{grantee!a} cannot have rights here, and no one gets the rights that it lacks")
+        else:
+            entries.append(AclFileLine(identifier, rights, negative))
+    return withhold_rights(entries, withheld), complaints
+
+
+def withhold_rights(lines: Iterable[AclFileLine], rights: Rights) -> list[AclFileLine]:
+    """Return entries that grant some rights to no one. That replaces a denial which sora cannot copy."""
+    return [line if line.negative else attrs.evolve(line, rights=line.rights - rights) for line in lines]
 
 
 def deny_overridden_rights(lines: Sequence[AclFileLine]) -> tuple[list[AclFileLine], list[str]]:
-    """Return entries that give no user more than Dovecot does, and complaints about groups that get more.
+    """Return entries that give no user more than Dovecot does, and complaints about rights that are withheld for that.
 
     Here, all entries for a user add up. In Dovecot, the user's own entry replaces those of groups, and these replace
     that of anyone. A group gets no negative entry, which would also deny what its members have from elsewhere.
     """
     granted = {line.identifier: line.rights for line in lines if not line.negative}
     denied = {line.identifier: line.rights for line in lines if line.negative}
-    public = granted.get(ANYONE, NO_RIGHTS)
-    general = public.union(*(rights for name, rights in granted.items() if name.startswith(GROUP_PREFIX)))
+    groups = [name for name in granted if name.startswith(GROUP_PREFIX)]
     complaints = []
+    for name in groups:
+        if gained := granted.get(ANYONE, NO_RIGHTS) - granted[name] - denied.get(name, NO_RIGHTS):
+            granted[ANYONE] -= gained
+            complaints.append(f"anyone does not get the rights that {name!a} lacks ({format_rights(gained)})")
+    general = granted.get(ANYONE, NO_RIGHTS).union(*(granted[name] for name in groups))
     for name, rights in granted.items():
-        if name.startswith(GROUP_PREFIX):
-            if gained := public - rights - denied.get(name, NO_RIGHTS):
-                complaints.append(f"{name!a} also has the rights of anyone here ({format_rights(gained)})")
-        elif name != ANYONE and (gained := general - rights):
+        if name != ANYONE and not name.startswith(GROUP_PREFIX) and (gained := general - rights):
             denied[name] = denied.get(name, NO_RIGHTS) | gained
     negatives = [AclFileLine(name, rights, negative=True) for name, rights in denied.items()]
-    return negatives + [line for line in lines if not line.negative], complaints
+    return negatives + [AclFileLine(name, rights, negative=False) for name, rights in granted.items()], complaints
 
 
 def format_acl(entries: Iterable[AclEntry]) -> bytes:

@@ -10,7 +10,7 @@ from sora.core.errors import NoSuchAccount
 from sora.core.ids import AccountId, MailboxId
 from sora.core.rights import NO_RIGHTS, RightsEdit, format_rights
 from sora.mail.account_report import AccountReport
-from sora.migration.maildir.acl_file import AclFileLine
+from sora.migration.maildir.acl_file import AclFileLine, withhold_rights
 from sora.migration.settings_merge import ImportedSetting, SettingsMerge
 from sora.storage.interfaces.grants import ANYONE, GROUP_PREFIX
 from sora.storage.interfaces.mail_store import MailStore
@@ -61,6 +61,7 @@ class RightsImport:
     ) -> None:
         """Import the source's lists. `used_here` are the mailboxes in which users may have changed rights here."""
         merge = self.merge
+        lists = {mailbox: await self._replace_unknown_denials(mailbox, lines) for mailbox, lines in lists.items()}
         source, here = await self._identify_entries(lists), await read_local_rights(merge.store, merge.account)
         entries, wanted, actual = source | here, format_right_settings(source), format_right_settings(here)
         if merge.has_unrecorded_runs:
@@ -100,6 +101,18 @@ class RightsImport:
                 self.report.add_remark(mailbox, f"{grantee} {text}")
         if remarks.keys() & wanted.keys():
             self.report.open_balance().add_exception(NOTED_RIGHTS_TEXT)
+
+    async def _replace_unknown_denials(self, mailbox: MailboxId, lines: Sequence[AclFileLine]) -> Sequence[AclFileLine]:
+        """Return a list that grants no one what it denies to a group which does not exist here."""
+        grants = self.merge.store.grants
+        for denial in [line for line in lines if line.negative and line.identifier.startswith(GROUP_PREFIX)]:
+            try:
+                await grants.read_group_id(await grants.resolve_alias_domain(denial.identifier))
+            except NoSuchAccount:
+                lines = withhold_rights(lines, denial.rights)
+                text = f"no one gets the rights {format_rights(denial.rights)} until {denial.identifier} exists here"
+                self.report.add_remark(self.names[mailbox], text)
+        return lines
 
     async def _identify_entries(self, lists: Mapping[MailboxId, Sequence[AclFileLine]]) -> RightsByKey:
         identifiers = {line.identifier for lines in lists.values() for line in lines}

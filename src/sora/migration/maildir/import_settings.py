@@ -232,8 +232,8 @@ class SettingsImport:
             return None
         lines, complaints = acl_file.parse_acl(data, self._account.address.rpartition("@")[2])
         if lines and file == acl_file.FILE_NAME and (self._options.is_part_of_move or not self._is_export()):
-            lines, widened = acl_file.deny_overridden_rights(lines)
-            complaints += widened
+            lines, withheld = acl_file.deny_overridden_rights(lines)
+            complaints += withheld
         for text in complaints:
             self._report.add_remark(f"{path}/{file}".lstrip("/"), text)
             self._report.open_balance().add_exception(NOTED_RIGHTS_TEXT)

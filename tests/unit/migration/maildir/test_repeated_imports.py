@@ -142,10 +142,23 @@ class SettingsTests(RepeatedImportCase):
             (self.work / "dovecot-acl").write_text(text)
             self.assertEqual((self.run_round().remarks, self.read_rights()), ([], rights))
 
-    def test_group_is_overridden_by_a_user_and_named_if_anyone_has_more(self) -> None:
-        (self.work / "dovecot-acl").write_text("anyone lr\ngroup=temps li\nuser=bob lr\n")
-        self.assertIn("also has the rights of anyone here (r)", self.run_round().remarks[0])
-        self.assertEqual(self.read_rights()[f"-{BOB}"], "i")
+    def test_restriction_of_a_group_that_cannot_be_copied_gives_its_members_no_access(self) -> None:
+        for text, rights, remark in (
+            ("group=temps li", {"anyone": "l", BOB: "lr", f"-{BOB}": "i"}, "anyone does not get the rights"),
+            ("group-override=temps", {}, "no one gets the rights"),
+            ("group-override=masters lrw", {"anyone": "lr", BOB: "lr"}, "cannot have rights here"),
+            ("-group=temps r", {"anyone": "l", BOB: "l"}, "no one gets the rights r until"),
+        ):
+            (self.work / "dovecot-acl").write_text(f"anyone lr\n{text}\nuser=bob lr\n")
+            self.assertIn(remark, self.run_round().remarks[0])
+            self.assertEqual(self.read_rights(), rights)
+
+    def test_withheld_rights_arrive_once_the_denied_group_exists(self) -> None:
+        (self.work / "dovecot-acl").write_text("anyone lr\n-group=temps r\n")
+        self.run_round()
+        self.get_result(self.store.grants.create_group("$temps@example.org"))
+        self.assertEqual(self.run_round().remarks, [])
+        self.assertEqual(self.read_rights(), {"anyone": "lr", "-$temps@example.org": "r"})
 
     def test_entries_of_courier_and_of_an_export_add_up(self) -> None:
         (self.work / "dovecot-acl").unlink()
