@@ -45,6 +45,7 @@ UNSEARCHED_MODULES: Final = {
     "sora.extraction.launcher": "passes octets to a process with limits on time and memory",
     "sora.storage.disk.": "writes octets without parsing them",
     "sora.servers.imap.": "formats data of the store; the parsers of commands are searched",
+    "sora.migration.settings_merge": "reads its own record with the module json",
     "sora.migration.decompression": "wraps files; the parsers of their contents are searched",
     "sora.migration.mail_files.streams": "wraps files; the parsers of their contents are searched",
     "sora.auth.password_verifier": "passes passwords to threads; the hash determines the cost",
