@@ -214,7 +214,7 @@ class OwnerModelTests(ForwardingCase):
             may_send = self.successResultOf(find_own_addresses(self.store.accounts, person.account, [address]))
             self.assertEqual(bool(may_send), person in domain.members and not domain.organisation.is_locked, story)
 
-    def run_steps(self, seed: int) -> None:
+    def check_random_steps(self, seed: int) -> None:
         self.start(seed)
         steps = [
             *(self.enter_as_operator, self.enter_with_key, self.enter_as_administrator) * 2,
@@ -230,8 +230,8 @@ class OwnerModelTests(ForwardingCase):
 
     @long_test
     def test_lists_agree_with_the_model_with_seed_1(self) -> None:
-        self.run_steps(1)
+        self.check_random_steps(1)
 
     @long_test
     def test_lists_agree_with_the_model_with_seed_2(self) -> None:
-        self.run_steps(2)
+        self.check_random_steps(2)
