@@ -27,6 +27,7 @@ class MoveBackTests(AccountCase):
             list_scripts=lambda _: {},
             find_active_path=lambda _: "",
             list_sections=lambda _: [],
+            ask_default_separator=lambda *_: "/",
             count_mail=lambda _: (1, 1, 100),
             save_message=lambda _, mailbox, raw: self.saved.append((mailbox, raw)),
         )
