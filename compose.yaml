@@ -1,9 +1,13 @@
 # A whole mail host: sora, PostgreSQL, Postfix and Rspamd. docs/start/compose.md is its guide.
 # The variables come from the file .env beside this one.
+# Clones with the same name share their volumes. Give a second one COMPOSE_PROJECT_NAME in its .env.
 name: sora-host
 
 services:
   mail:
+    extends:
+      file: etc/host/web-server.yaml
+      service: web-server-${SORA_WEB_SERVER:-none}
     build:
       context: .
       target: host
@@ -14,6 +18,8 @@ services:
       SORA_HOSTNAME: ${SORA_HOSTNAME:?write the name of this host into the file .env, as in SORA_HOSTNAME=mail.example.org}
       SORA_EMAIL: ${SORA_EMAIL:-postmaster}
       SORA_QUICKSTART_OPTIONS: ${SORA_QUICKSTART_OPTIONS:-}
+      SORA_WEB_SERVER: ${SORA_WEB_SERVER:-}
+      SORA_PROJECT: ${COMPOSE_PROJECT_NAME:-}
       # For logs, Sieve scripts and the hour of the backup, as in TZ=Europe/Paris. The default is UTC.
       TZ:
     restart: unless-stopped
@@ -21,16 +27,15 @@ services:
     stop_grace_period: 2m
     # The default is 64 MB, too little for large queries.
     shm_size: 256mb
-    # Give the host no AAAA record: Docker passes IPv6 on through a proxy, which hides the addresses of clients.
+    # Only IPv4: Docker passes IPv6 on through a proxy, which hides the addresses of clients.
     ports:
-      - "25:25"
-      - "80:80"
-      - "443:443"
-      - "465:465"
-      - "587:587"
-      - "993:993"
-      - "4190:4190"
-      - "8443:8443"
+      - "0.0.0.0:25:25"
+      - "0.0.0.0:465:465"
+      - "0.0.0.0:587:587"
+      - "0.0.0.0:993:993"
+      - "0.0.0.0:4190:4190"
+      - "${SORA_ADMIN_ADDRESS:-0.0.0.0:8443}:8443"
+      - "127.0.0.1:11334:11334"
     logging:
       driver: json-file
       options: {max-size: 100m}

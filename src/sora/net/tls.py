@@ -11,6 +11,7 @@ MemoryDenyWriteExecute forbids.
 
 import contextlib
 import os
+import re
 import ssl
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
@@ -42,6 +43,8 @@ FILE_CHECK_INTERVAL: Final = 5.0
 """Seconds between two checks of the files, which happen at new connections."""
 SESSION_TICKETS: Final = 1
 """Session tickets of a TLS 1.3 handshake. A mail client needs one to resume; OpenSSL's default is two."""
+_CONTAINER_NAME: Final = re.compile(r"[0-9a-f]{12}|sora\.localdomain")
+"""The id that an engine gives a container as its host name, or the name in the guide for containers."""
 SELF_SIGNED_DAYS: Final = 825
 """The longest validity that Apple's clients accept."""
 _CRL_HEADER: Final = b"-----BEGIN X509 CRL-----"
@@ -318,7 +321,7 @@ def ensure_self_signed(directory: Path, hostname: str) -> tuple[Path, Path]:
     The directory must exist; only our account can read the key.
     """
     cert_file, key_file = directory / "tls-cert.pem", directory / "tls-key.pem"
-    if not (_is_valid(cert_file) and _is_usable_pair(cert_file, key_file)):
+    if not (_is_valid(cert_file) and _is_usable_pair(cert_file, key_file)) or _is_for_container(cert_file, hostname):
         key, certificate = _make_self_signed(hostname)
         replace_file(key_file, key, 0o600)
         replace_file(cert_file, certificate, 0o644)
@@ -345,6 +348,17 @@ def _is_valid(cert_file: Path) -> bool:
     except (OSError, ValueError):
         return False
     return certificate.not_valid_before_utc <= datetime.now(UTC) < certificate.not_valid_after_utc
+
+
+def _is_for_container(cert_file: Path, hostname: str) -> bool:
+    """Tell whether we made a certificate for a container's own name, and the host has a real name now.
+
+    Any other certificate stays after a change of the name, because clients may have been told to trust it.
+    """
+    certificate = x509.load_pem_x509_certificate(cert_file.read_bytes())
+    name = certificate.subject.rfc4514_string().removeprefix("CN=")
+    has_real_name = "." in hostname and not _CONTAINER_NAME.fullmatch(hostname)
+    return has_real_name and certificate.issuer == certificate.subject and bool(_CONTAINER_NAME.fullmatch(name))
 
 
 def _is_usable_pair(cert_file: Path, key_file: Path) -> bool:

@@ -28,6 +28,12 @@ class CertificateTests(SynchronousTestCase):
         self.assertEqual(cert.read_bytes(), first)
         self.assertEqual(sorted(entry.name for entry in self.directory.iterdir()), ["tls-cert.pem", "tls-key.pem"])
 
+    def test_self_signed_certificate_changes_only_from_a_container_id_to_a_real_name(self) -> None:
+        names = ("0123456789ab", "ba9876543210", "sora.localdomain", "mail.example.org", "mx.example.org")
+        texts = [tls.ensure_self_signed(self.directory, name)[0].read_bytes() for name in names]
+        self.assertEqual(texts, [texts[0]] * 3 + [texts[3]] * 2)
+        self.assertEqual(x509.load_pem_x509_certificate(texts[3]).subject.rfc4514_string(), "CN=mail.example.org")
+
     def test_expired_or_incomplete_self_signed_certificate_is_recreated(self) -> None:
         self.patch(tls, "SELF_SIGNED_DAYS", 0)
         cert, key = tls.ensure_self_signed(self.directory, "h")

@@ -5,62 +5,30 @@ Only the first start runs quickstart. A later run would bring back a removed dom
 
 import os
 import secrets
-import shlex
 import subprocess
 import sys
-from collections.abc import Callable, Mapping
+from contextlib import suppress
 from pathlib import Path
-from typing import Final, TypeVar
-
-import attrs
+from typing import Final
 
 from sora.admin.terminal import print_text
 from sora.core.errors import Impossible, SoraError
 from sora.host.container import volumes
+from sora.host.container.engine import EXEC_COMMAND
 from sora.host.container.image_settings import update_settings
-from sora.host.setup import answers, host, postfix_domains, sender_rewriting, spam_filter, unit
+from sora.host.container.variables import HostVariables, follow_variables, read_variables, record_variables
+from sora.host.setup import host, postfix_domains, sender_rewriting, spam_filter, unit
 from sora.storage.disk.root_access import write_file_safely
 
-T = TypeVar("T")
 PASSWORD_FILE: Final = Path("/etc/sora-host/first-password")
 """The first account's password, which must not be in the container's log."""
 _DISABLED_FOLDER: Final = Path("/etc/sora-host/disabled")
 """`systemctl disable` puts a file with the service's name here."""
+_PULL_SERVICE_FILE: Final = Path("/etc/sora-host/services/sora-pull.conf")
+"""`systemctl enable sora-pull` writes this file."""
+_RSPAMD_PAGE_FILE: Final = "etc/rspamd/local.d/worker-controller.inc"
 _ROOT: Final = Path("/")
-_IN_CONTAINER: Final = "docker compose exec mail"
 _FAILURE_LINES_MAX: Final = 20
-
-
-@attrs.frozen(kw_only=True)
-class HostVariables:
-    """The values of the file `.env`."""
-
-    domain: str
-    hostname: str
-    email: str
-    options: list[str]
-    """Further options of quickstart."""
-
-
-def read_variables(environment: Mapping[str, str]) -> HostVariables:
-    """Return the checked variables. Raises `Impossible` with one sentence about the first wrong one."""
-
-    def read_variable(name: str, parse: Callable[[str], T], default: str | None = None) -> T:
-        text = environment.get(name, "").strip() or default
-        if text is None:
-            raise Impossible(f"{name} is missing: set it in the file .env")
-        try:
-            return parse(text)
-        except ValueError as error:
-            raise Impossible(f"correct {name} in the file .env: {error}") from None
-
-    domain = read_variable("SORA_DOMAIN", answers.parse_domain)
-    return HostVariables(
-        domain=domain,
-        hostname=read_variable("SORA_HOSTNAME", answers.parse_domain),
-        email=read_variable("SORA_EMAIL", lambda text: answers.parse_email(text, domain), "postmaster"),
-        options=read_variable("SORA_QUICKSTART_OPTIONS", shlex.split, ""),
-    )
 
 
 def prepare_volumes() -> None:
@@ -80,20 +48,30 @@ def guard_command() -> None:
     volumes.guard_mail_volume(_ROOT)
 
 
+def check_variables() -> None:
+    """Raise `Impossible` if a start would refuse the variables."""
+    read_variables(os.environ)
+
+
 def start_host() -> None:
     """Set a new host up, start all services, and say how to go on."""
     variables = read_variables(os.environ)
     is_new = volumes.needs_quickstart(_ROOT)
     volumes.record_host_start(_ROOT)
+    _open_rspamd_page()
     if is_new:
         _run_quickstart(variables)
+        record_variables(variables, _ROOT)
+    else:
+        for step in follow_variables(variables, _ROOT):
+            print_text(step)
     if failed := _start_services():
         _print_failures()
-        print_text(f"The host runs without {' and '.join(failed)}: `{_IN_CONTAINER} journalctl` says more.", err=True)
+        print_text(f"The host runs without {' and '.join(failed)}: `{EXEC_COMMAND} journalctl` says more.", err=True)
         return
     [hostname] = host.read_postfix_list("myhostname")
     if is_new:
-        print_text(f"\nPut `{_IN_CONTAINER}` before each command.")
+        print_text(f"\nPut `{EXEC_COMMAND}` before each command.")
         print_text(f"Sign in at https://{hostname}/ as {variables.email}: `cat {PASSWORD_FILE}` prints the password.")
     else:
         has_domain = not postfix_domains.find_refused_domains([variables.email])
@@ -102,7 +80,7 @@ def start_host() -> None:
 
 def describe_later_start(variables: HostVariables, hostname: str, *, has_domain: bool) -> str:
     """Return the last words of a start. If `.env` and the host differ, the operator may have changed either."""
-    admin = f"{_IN_CONTAINER} sora-admin"
+    admin = f"{EXEC_COMMAND} sora-admin"
     if has_domain and hostname == variables.hostname:
         return f"{hostname} has started. `{admin} dns {variables.domain}` prints its records."
     difference = f"is {hostname}, not {variables.hostname}" if has_domain else f"has no domain {variables.domain}"
@@ -117,6 +95,16 @@ def describe_later_start(variables: HostVariables, hostname: str, *, has_domain:
     return "\n".join(lines)
 
 
+def _open_rspamd_page() -> None:
+    """Let the machine reach Rspamd's page with a random password, unless the operator has settings for it."""
+    path = _ROOT / _RSPAMD_PAGE_FILE
+    # A host with a full disk must still start.
+    with suppress(OSError):
+        if path.parent.is_dir() and not path.exists():
+            text = f'bind_socket = "0.0.0.0:11334";\npassword = "{secrets.token_urlsafe(18)}";\n'
+            host.write_secret(path, text, group=spam_filter.GROUP)
+
+
 def _run_quickstart(variables: HostVariables) -> None:
     unfinished = _ROOT / volumes.UNFINISHED_FILE
     write_file_safely(unfinished, b"", 0o600)
@@ -124,6 +112,7 @@ def _run_quickstart(variables: HostVariables) -> None:
         write_file_safely(PASSWORD_FILE, f"{secrets.token_urlsafe(18)}\n".encode(), 0o600)
     command = ["sora-admin", "quickstart", variables.domain, "--yes", "--password-stdin"]
     command += [f"--hostname={variables.hostname}", f"--email={variables.email}", *variables.options]
+    command += ["--web-server"] if variables.has_web_server else []
     if subprocess.run(command, input=PASSWORD_FILE.read_bytes(), check=False).returncode:  # noqa: S603  no shell
         # The container ends, so nobody could ask for its logs.
         _print_failures()
@@ -141,9 +130,10 @@ def _start_services() -> list[str]:
     failed = []
     # A host whose queue was lost goes on with an empty one.
     host.make_folder(Path(volumes.MOUNT_POINTS["queue"], "sora"), owner=unit.ACCOUNT, group="postfix", mode=0o2750)
-    for name in ("redis-server", "rspamd", "postsrsd", "sora", "postfix", unit.BACKUP_TIMER, unit.DOCTOR_TIMER):
+    pull = ["sora-pull"] if _PULL_SERVICE_FILE.exists() else []
+    for name in ("redis-server", "rspamd", "postsrsd", "sora", "postfix", unit.BACKUP_TIMER, unit.DOCTOR_TIMER, *pull):
         if (_DISABLED_FOLDER / name).exists():
-            print_text(f"{name} is disabled: `{_IN_CONTAINER} systemctl enable --now {name}` starts it.", err=True)
+            print_text(f"{name} is disabled: `{EXEC_COMMAND} systemctl enable --now {name}` starts it.", err=True)
             continue
         if name == "postfix":
             # Mail would pass unfiltered and unsigned.
@@ -157,7 +147,7 @@ def _start_services() -> list[str]:
 
 
 if __name__ == "__main__":
-    steps = {"prepare": prepare_volumes, "start": start_host, "guard": guard_command}
+    steps = {"prepare": prepare_volumes, "start": start_host, "guard": guard_command, "check": check_variables}
     try:
         steps[sys.argv[1]]()
     except (SoraError, OSError) as failure:

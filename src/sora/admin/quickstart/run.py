@@ -346,6 +346,11 @@ def _print_next_steps(planned: QuickstartPlan, *, whole: bool) -> None:
             f"{mail_site.hostname} leads here; this orders it at once:\n\n"
             f"sora-admin tls renew {mail_site.hostname}{format_config_option(mail_site.config)}"
         )
+    elif host.is_container_host():
+        print_text(
+            "\nMail clients warn of the certificate, which nobody vouches for. To order one, set "
+            f'`provider = "letsencrypt"` in [tls] of {mail_site.config}, as operate/certificates.md in the manual says.'
+        )
     else:
         is_port_used = host.is_port_used(LOCAL_ADDRESS, 80)
         method = "--webroot --webroot-path /var/www/html" if is_port_used else "--standalone"
@@ -394,7 +399,11 @@ def _is_serving_postfix(planned: QuickstartPlan) -> bool:
 def _hand_over_backups(backups: Path | None) -> None:
     # The parent of another directory may be a disk that is not mounted.
     if backups is not None and (backups == unit.BACKUPS or backups.exists()):
-        host.give_backups_to_server(backups)
+        try:
+            host.give_backups_to_server(backups)
+        except PermissionError:
+            # A share may refuse a new owner, and still let the server write.
+            print_text(f"{backups} keeps its owner: see that the account {unit.ACCOUNT} can write there", err=True)
 
 
 def _mark_unfinished(*, is_unfinished: bool) -> None:

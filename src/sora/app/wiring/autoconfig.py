@@ -50,6 +50,13 @@ def find_jmap_session(configuration: Configuration) -> str:
     return "" if service is None else service.jmap_session_url
 
 
+def _find_webmail(configuration: Configuration) -> str | None:
+    """Return the URL of the webmail; None unless it is sure to share its address with JMAP."""
+    has_webmail = {bool(server.webmail) for server in configuration.list_started_servers(USER_API)} == {True}
+    session = find_jmap_session(configuration)
+    return session.removesuffix(".well-known/jmap") if has_webmail and session else None
+
+
 def make_offer(configuration: Configuration) -> AutoconfigOffer:
     """Return the services and texts that mail clients are offered."""
     section, oauth = configuration.autoconfig, configuration.oauth
@@ -70,6 +77,7 @@ def make_offer(configuration: Configuration) -> AutoconfigOffer:
         display_name=section.display_name,
         documentation=section.documentation,
         oauth=client,
+        webmail=_find_webmail(configuration),
     )
 
 

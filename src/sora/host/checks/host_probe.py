@@ -22,6 +22,7 @@ from sora.core.kernel_clock import lacks_time_server
 from sora.host.checks import hidden_clients
 from sora.host.setup import dkim_keys, host, root_alias, sender_rewriting, smarthost
 from sora.host.setup.certificate import is_self_made, is_valid_for
+from sora.host.setup.configuration import WEB_PORT
 from sora.host.setup.postfix import REPORT_SERVICE
 from sora.host.setup.self_test import LOCAL_ADDRESS, MailTrial
 from sora.host.setup.web_server import CHALLENGE_PATH
@@ -138,6 +139,10 @@ class HostProbe:
         """Tell whether this host is a container, which has the clock of another machine."""
         return _CONTAINER_FILE.exists() or host.is_container_host()
 
+    def is_compose_host(self) -> bool:
+        """Tell whether this is the mail host of `compose.yaml`."""
+        return host.is_container_host()
+
     def find_hiding_address(self) -> str | None:
         """Return the address of the container engine if Postfix sees that in place of its clients'."""
         return hidden_clients.find_hiding_address()
@@ -186,9 +191,18 @@ class HostProbe:
             return None
         return smarthost.try_smarthost(saved, hostname)
 
+    def find_web_server(self, hostname: str) -> str:
+        """Return the address of the web server. That of the container is at the gateway, or only at the public name."""
+        if not self.is_compose_host():
+            return LOCAL_ADDRESS
+        gateways = hidden_clients.list_gateways(Path("/proc/net/route").read_text())
+        return next((one for one in gateways if self.find_connection_problem(one, WEB_PORT) is None), hostname)
+
     def passes_challenges(self, hostname: str) -> bool:
         """Tell whether the web server on port 80 passes the authority's requests for a host on to sora."""
-        with closing(http.client.HTTPConnection(LOCAL_ADDRESS, timeout=CONNECTION_TIMEOUT)) as connection:
+        with closing(
+            http.client.HTTPConnection(self.find_web_server(hostname), timeout=CONNECTION_TIMEOUT)
+        ) as connection:
             try:
                 connection.request("GET", f"{CHALLENGE_PATH}doctor", headers={"Host": hostname})
                 answer = connection.getresponse()

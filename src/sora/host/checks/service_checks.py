@@ -32,6 +32,7 @@ from sora.host.checks.examined_service import (
 )
 from sora.host.checks.host_probe import DiskSpace, ServedCertificate, find_local_address
 from sora.host.configuration_check import RemarkSeverity, check_configuration, is_expiry_near
+from sora.host.container import engine
 from sora.host.setup.configuration import WEB_PORT
 from sora.host.setup.host import HostCommandFailed
 from sora.host.setup.self_test import TrialFailed
@@ -235,9 +236,14 @@ def _check_web_server(service: ExaminedService) -> Iterator[DoctorFinding]:
     """Check whether the web server in front of the webmail answers, and lets sora renew its certificates."""
     routes = find_routes(service.configuration)
     if routes is None:
+        if service.host.is_compose_host() and engine.find_web_server_place() != "none":
+            text = f"{engine.WEB_SERVER_VARIABLE} is set, but the webmail does not expect a web server"
+            yield make_error(text, "run `docker compose restart` on the machine, and read `docker compose logs`")
         return
     step = f"give it the settings that {service.format_command('web-server nginx')} (or caddy) prints, and reload it"
-    if problem := service.host.find_connection_problem(find_local_address(""), WEB_PORT):
+    if service.host.is_compose_host() and engine.find_web_server_place() == "none":
+        step = f"{engine.WEB_SERVER_STEP}; then {step}"
+    if problem := service.host.find_connection_problem(service.host.find_web_server(service.hostname), WEB_PORT):
         yield make_error(f"no web server answers on port {WEB_PORT}, so there is no webmail: {problem}", step)
     elif routes.challenges is not None and not service.host.passes_challenges(service.hostname):
         yield make_error("the web server on port 80 does not pass requests on, so sora gets no certificates", step)
@@ -303,12 +309,13 @@ def _list_tls_ports(service: ExaminedService) -> Iterator[tuple[str, int]]:
     if service.host.has_postfix():
         yield find_local_address(""), SUBMISSION_PORT
     if find_routes(configuration) is not None:
-        yield find_local_address(""), WEB_PORT
+        yield service.host.find_web_server(service.hostname), WEB_PORT
 
 
 def _check_certificate(service: ExaminedService, certificate: ServedCertificate, where: str) -> DoctorFinding | None:
     time_left = certificate.ends_at - datetime.fromtimestamp(service.clock.seconds(), UTC)
     step = "install a new one: `certbot renew` if it is certbot's"
+    step += ", on the machine that runs this container" if service.host.is_compose_host() else ""
     if service.configuration.active_letsencrypt is not None:
         step = f"{service.format_command('tls list')} shows why there is no new one"
     if time_left < timedelta(0):

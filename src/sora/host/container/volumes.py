@@ -45,14 +45,15 @@ def require_mounts(mount_table: str) -> None:
             raise Impossible(f"{path} would be lost with this container: mount the volume `{name}` there")
 
 
-def _is_used(name: str, root: Path) -> bool:
+def is_used(name: str, root: Path) -> bool:
+    """Tell whether a volume below `root` has the files of a host."""
     return any(any((root / MOUNT_POINTS[name].lstrip("/")).glob(pattern)) for pattern in _TRACES[name])
 
 
 def record_restore_start(*names: str, root: Path = Path("/")) -> None:
     """Keep half restored volumes from starting. Used ones must still start if the restore is refused."""
     for name in names:
-        if not _is_used(name, root):
+        if not is_used(name, root):
             if name == "mail":
                 (root / _WHOLE_FILE).unlink(missing_ok=True)
             write_file_safely(root / _RESTORING_FILES[name], b"", 0o600)
@@ -83,11 +84,11 @@ def guard_mail_volume(root: Path) -> None:
 
 
 def _is_mail_half_restored(root: Path) -> bool:
-    return (root / _RESTORING_FILES["mail"]).exists() and _is_used("mail", root) and not (root / _WHOLE_FILE).exists()
+    return (root / _RESTORING_FILES["mail"]).exists() and is_used("mail", root) and not (root / _WHOLE_FILE).exists()
 
 
 def _list_used(root: Path) -> list[str]:
-    return [name for name in MOUNT_POINTS if _is_used(name, root)]
+    return [name for name in MOUNT_POINTS if is_used(name, root)]
 
 
 def _is_new_host(root: Path) -> bool:

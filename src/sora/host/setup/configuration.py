@@ -14,7 +14,10 @@ from sora.certificates.pair import make_pair_path
 from sora.config.letsencrypt import DIRECTORY
 from sora.config.model import Configuration
 from sora.config.servers import CHALLENGES, HTTP_API, USER_API, ServerSection
+from sora.core.errors import ConfigurationInvalid
 from sora.core.mail_service import JMAP, SUBMISSION
+from sora.host.container.engine import WEB_SERVER_STEP
+from sora.host.setup import host
 from sora.host.setup.answers import MailSite
 from sora.host.setup.sender_rewriting import RELAY_ADDRESS
 from sora.host.setup.spam_filter import TRAINING_URL
@@ -103,6 +106,18 @@ addr = "{_PROXIED_ADDRESS}"
 webmail = true
 trusted_networks = ["127.0.0.1"]
 """
+_ENGINE_NETWORKS: Final = '["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7"]'
+"""An engine chooses the container's network among these, and anew after `docker compose down`."""
+_CONTAINER_WEBMAIL_TEXT: Final = f"""\
+# Only the web server reaches this port, and names its clients: see `sora-admin web-server`.
+addr = ":{OTHER_WEB_PORT}"
+webmail = true
+allowed_hosts = {_ENGINE_NETWORKS}
+trusted_networks = {_ENGINE_NETWORKS}
+insecure_auth = true
+# The engine may give strangers its own address.
+auth_rate_limit.exempt_networks = []
+"""
 _PROXIED_AUTOCONFIG_TEXT: Final = """\
 # For mail clients that ask the web server for their settings.
 [servers.autoconfig]
@@ -149,6 +164,7 @@ _AUTOCONFIG_TEXT: Final = """\
 addr = ":80"
 
 """
+_CONTAINER_AUTOCONFIG_TEXT: Final = _AUTOCONFIG_TEXT.replace(":80", ":8403")
 _TRAINING_TEMPLATE: Final = """\
 # Rspamd learns from mail that users move into and out of Junk.
 [spam_training]
@@ -208,6 +224,8 @@ def make_text(site: MailSite, sockets: Path, parts: ServiceParts = DEFAULT_PARTS
     if parts.has_web_server:
         more = _PROXIED_AUTOCONFIG_TEXT + (_PROXIED_CHALLENGES_TEXT if parts.has_letsencrypt else "")
         webmail = _PROXIED_WEBMAIL_TEXT
+        if host.is_container_host():
+            more, webmail = _CONTAINER_AUTOCONFIG_TEXT, _CONTAINER_WEBMAIL_TEXT
         services.append(f"{JMAP}://{site.hostname}")
     if parts.has_spam_filter:
         more += _TRAINING_TEMPLATE.format(endpoint=format_string(TRAINING_URL))
@@ -307,10 +325,32 @@ def list_foreign_services(configuration: Configuration, site: MailSite) -> Itera
             yield f"warning: autoconfig.services has mail clients send through {service.host}, not {site.hostname}"
 
 
+def switch_container_web_server(text: str, configuration: Configuration, *, is_wanted: bool) -> str:
+    """Return the text of the container's configuration for a web server in front of it, or for none.
+
+    Raises `ConfigurationInvalid` if the operator has changed the lines in question, perhaps to keep strangers out.
+    """
+    direct = _WEBMAIL_TEMPLATE.format(port=WEB_PORT), _AUTOCONFIG_TEXT
+    proxied = _CONTAINER_WEBMAIL_TEXT, _CONTAINER_AUTOCONFIG_TEXT
+    on_loopback = _PROXIED_WEBMAIL_TEXT, _PROXIED_AUTOCONFIG_TEXT
+    wanted = proxied if is_wanted else direct
+    for new, *known in zip(wanted, direct, proxied, on_loopback, strict=True):
+        old = next((lines.rstrip() for lines in known if lines.rstrip() in text), None)
+        if old is None:
+            step = "put these lines in place of yours in /etc/sora.toml, and run `docker compose restart`"
+            sections = f'[servers.webmail]\ntype = "{USER_API}"\n{wanted[0]}\n{wanted[1]}'
+            raise ConfigurationInvalid([f"{step}:\n\n{sections}"])
+        text = text.replace(old, new.rstrip(), 1)
+    jmap = f"{JMAP}://{configuration.process.hostname}"
+    services = [str(service) for service in configuration.autoconfig.services if str(service) != jmap]
+    services += [jmap] if is_wanted and configuration.process.hostname else []
+    return set_setting(text.replace(_PROXIED_CHALLENGES_TEXT, ""), ("autoconfig", "services"), services)
+
+
 def find_proxied_webmail(configuration: Configuration) -> ServerSection | None:
     """Return the server of the webmail that expects a web server on this host in front of it, or None."""
     for server in configuration.list_started_servers(USER_API):
-        is_local = server.addr.startswith("127.") and not server.tls
+        is_local = (server.addr.startswith("127.") or host.is_container_host()) and not server.tls
         if server.webmail and is_local and configuration.trusted_networks(server):
             return server
     return None
@@ -318,6 +358,8 @@ def find_proxied_webmail(configuration: Configuration) -> ServerSection | None:
 
 def list_missing_for_web_server(configuration: Configuration) -> list[str]:
     """Return what a configuration lacks for a web server on ports 80 and 443."""
+    if host.is_container_host():
+        return [] if find_proxied_webmail(configuration) else [f"the settings for a web server ({WEB_SERVER_STEP})"]
     missing = []
     if find_proxied_webmail(configuration) is None:
         missing.append(f'[servers.webmail] at {_PROXIED_ADDRESS} without TLS, with trusted_networks = ["127.0.0.1"]')

@@ -31,6 +31,8 @@ class AutoconfigOffer:
     documentation: str | None = None
     """The URL of a help page for users."""
     oauth: OAuthClient | None = None
+    webmail: str | None = None
+    """The URL of the webmail."""
 
     def find_services(self, *protocols: str) -> list[MailService]:
         """Return the services of the given protocols, in the order of the protocols."""

@@ -20,7 +20,7 @@ _PAGE_TEMPLATE: Final = """<!DOCTYPE html>
 <style>body {{ font: 1em/1.5 sans-serif; max-width: 40em; margin: 2em auto; padding: 0 1em }}
 th, td {{ text-align: left; padding-right: 1.5em }}</style>
 <h1>{title}</h1>
-<p>Most mail programs set themselves up: enter your address and your password.</p>
+{webmail}<p>Most mail programs set themselves up: enter your address and your password.</p>
 <h2>iPhone, iPad and Mac</h2>
 <form action="/apple.mobileconfig">
 <label>Your address <input type="email" name="email" required></label>
@@ -48,4 +48,5 @@ def make_page(offer: AutoconfigOffer) -> bytes:
     if offer.documentation is not None:
         more = f'<p><a href="{escape(offer.documentation)}">More about this</a></p>\n'
     title = "Set up mail" if offer.display_name is None else f"Set up mail: {offer.display_name}"
-    return _PAGE_TEMPLATE.format(title=escape(title), rows="\n".join(rows), more=more).encode()
+    webmail = "" if offer.webmail is None else f'<p><a href="{escape(offer.webmail)}">Open the webmail</a></p>\n'
+    return _PAGE_TEMPLATE.format(title=escape(title), rows="\n".join(rows), webmail=webmail, more=more).encode()

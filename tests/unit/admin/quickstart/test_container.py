@@ -2,8 +2,9 @@
 
 from twisted.trial import unittest
 
-from sora.admin.quickstart.container import describe_later_start, read_variables
+from sora.admin.quickstart.container import describe_later_start
 from sora.core.errors import Impossible
+from sora.host.container.variables import read_variables
 
 NAMES = {"SORA_DOMAIN": "Example.org\r", "SORA_HOSTNAME": "mail.example.org"}
 

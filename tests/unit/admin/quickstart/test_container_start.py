@@ -27,6 +27,7 @@ class ContainerStartTests(unittest.SynchronousTestCase):
         self.patch(container, "_ROOT", self.root)
         self.patch(container, "PASSWORD_FILE", self.root / "password")
         self.patch(container, "print_text", lambda text, **_: self.printed.append(text))
+        self.patch(container, "follow_variables", lambda *_: [])
         self.patch(subprocess, "run", self.run_quickstart)
         self.patch(host, "run_program", self.run_program)
         self.patch(host, "make_folder", lambda *_, **__: None)

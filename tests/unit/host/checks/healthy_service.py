@@ -105,6 +105,11 @@ class HealthyHost:
     def is_container(self) -> bool:
         return self.is_contained
 
+    is_compose_host = is_container
+
+    def find_web_server(self, _: str) -> str:
+        return "172.18.0.1" if self.is_contained else "127.0.0.1"
+
     def find_hiding_address(self) -> str | None:
         return self.hiding_address
 

@@ -1,9 +1,15 @@
 """The advice for a web server in front of the webmail."""
 
+import re
+
+import yaml
 from twisted.trial import unittest
 
-from sora.config.load import parse_configuration
+from sora.config.load import SecretRequirement, parse_configuration
+from sora.host.container import engine
 from sora.host.setup import host, web_server
+from tests.support.programs import CHECKOUT
+from tests.unit.host.container.test_variables import make_host_text
 
 BEHIND_WEB_SERVER = """
 [process]
@@ -29,3 +35,36 @@ class AdviceTests(unittest.SynchronousTestCase):
 
     def test_advice_names_both_web_servers_and_the_manual_if_neither_is_installed(self) -> None:
         self.assertEqual(self.list_topics(), TOPICS)
+
+
+class ContainerSettingsTests(unittest.SynchronousTestCase):
+    def make_settings(self, kind: str, place: str) -> str:
+        self.patch(host, "is_container_host", lambda: True)
+        self.patch(engine, "find_web_server_place", lambda: place)
+        self.patch(engine, "find_name_server", lambda: "127.0.0.11")
+        configuration = parse_configuration(make_host_text(has_web_server=True), secrets=SecretRequirement.WHEN_NEEDED)
+        routes = web_server.find_routes(configuration)
+        assert routes is not None
+        return web_server.SETTINGS_MAKERS[kind](configuration, routes)
+
+    def test_settings_name_only_ports_aliases_and_folders_that_compose_provides(self) -> None:
+        services = yaml.safe_load((CHECKOUT / "etc/host/web-server.yaml").read_text())["services"]
+        published = {port.rpartition(":")[0] for port in services["web-server-machine"]["ports"]}
+        [alias] = services["web-server-container"]["networks"]["default"]["aliases"]
+        for place, name in (("machine", "127.0.0.1"), ("container", alias)):
+            [volume] = services[f"web-server-{place}"]["volumes"]
+            for kind in web_server.SETTINGS_MAKERS:
+                text = self.make_settings(kind, place)
+                self.assertEqual(
+                    set(re.findall(r"[\w.-]+:\d{4}", text)), {one.replace("127.0.0.1", name) for one in published}
+                )
+                self.assertLessEqual(set(re.findall(r'"(/.*)/.*\.pem"', text)), {volume.partition(":")[0]})
+
+    def test_nginx_in_a_container_resolves_the_name_at_each_request(self) -> None:
+        self.assertEqual(
+            set(re.findall("proxy_pass (.*);", self.make_settings("nginx", "container"))), {"http://$sora"}
+        )
+
+    def test_traefik_prefers_the_challenges_by_their_longer_rule(self) -> None:
+        routers = yaml.safe_load(self.make_settings("traefik", "machine"))["http"]["routers"].values()
+        self.assertEqual(max(routers, key=lambda router: len(router["rule"]))["service"], "sora-challenges")
