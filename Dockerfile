@@ -26,7 +26,7 @@ RUN groupadd --system --gid 990 sora \
 
 FROM system AS host
 # Their files lie in the volume, so these accounts must have the same numbers in every image.
-RUN number=980 && for name in postfix _rspamd redis postsrsd; do \
+RUN number=980 && for name in postfix _rspamd redis postsrsd unbound; do \
         groupadd --system --gid $number $name \
         && useradd --system --uid $number --gid $name --home-dir /nonexistent --shell /usr/sbin/nologin $name \
         && number=$((number + 1)) || exit; \
@@ -35,7 +35,7 @@ RUN number=980 && for name in postfix _rspamd redis postsrsd; do \
     && printf 'postfix postfix/%s\n' 'main_mailer_type select Internet Site' 'mailname string localhost' | debconf-set-selections \
     && apt-get update \
     && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends \
-        libsasl2-modules nano postfix postsrsd redis-server rspamd supervisor \
+        libsasl2-modules nano postfix postsrsd redis-server rspamd supervisor unbound \
     && rm -rf /var/lib/apt/lists/*
 COPY --from=build /src/dist/*.deb /tmp/dist/
 RUN apt-get update \

@@ -14,6 +14,11 @@ postconf -P 'smtp/inet/smtpd_relay_restrictions = defer_unauth_destination'
 
 # Nothing rotates Rspamd's own file.
 echo 'type = "console";' > /etc/rspamd/local.d/logging.inc
+# The milter scans mail itself, which saves a process. local.d stays free for the operator, and overrules this.
+if grep -qs 'default = yes;' /etc/rspamd/worker-proxy.inc; then
+    sed -i 's/default = yes;/& self_scan = yes;/' /etc/rspamd/worker-proxy.inc
+    echo 'enabled = false;' >> /etc/rspamd/worker-normal.inc
+fi
 # Each host makes its own.
 rm /etc/postsrsd.secret
 

@@ -53,10 +53,10 @@ install_programs() {
                 /opt/s3/bin/moto_server --host 10.0.0.2 --port 443 --ssl-cert /srv/others.pem --ssl-key /srv/others.key ;;
         mail)
             install_packages dns-root-data exim4-daemon-heavy git make postgresql python3-aiosmtpd python3-dkim
-            install_packages --download-only ./dist/sora_*.deb postfix postsrsd redis-server rspamd ;;
+            install_packages --download-only ./dist/sora_*.deb postfix postsrsd redis-server rspamd unbound ;;
         new)
             install_packages ./dist/sora_*.deb postfix
-            install_packages --download-only postsrsd redis-server rspamd ;;
+            install_packages --download-only postsrsd redis-server rspamd unbound ;;
         node1 | proxy1) install_packages ./dist/sora_*.deb ;;
     esac
 }

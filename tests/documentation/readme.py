@@ -32,7 +32,7 @@ HOST_PAGE: Final = CHECKOUT / "docs/start/first-host.md"
 
 PREPARE_FOR_NO_NETWORK: Final = """
 apt-get install -y --no-install-recommends lintian
-apt-get install -y --no-install-recommends --download-only rspamd redis-server postsrsd
+apt-get install -y --no-install-recommends --download-only rspamd redis-server unbound postsrsd
 make .venv/.ready-to-run
 """
 CHECK_LINKS: Final = r"""

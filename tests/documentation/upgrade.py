@@ -48,7 +48,7 @@ def set_up_previous_release(host: CleanDebian, build: str) -> None:
     subprocess.run(["git", "clone", "--quiet", "--no-hardlinks", CHECKOUT, host.root / "root/sora"], check=True)
     subprocess.run(["git", "checkout", "--quiet", PREVIOUS_RELEASE], cwd=host.root / "root/sora", check=True)
     installation, quickstart = list_own_blocks(HOST_PAGE)
-    downloads = "apt-get install -y --no-install-recommends --download-only rspamd redis-server postsrsd"
+    downloads = "apt-get install -y --no-install-recommends --download-only rspamd redis-server unbound postsrsd"
     run_step(host, "the previous release is installed", installation.text + downloads, has_network=True)
     run_step(host, "the new package is built", f"git checkout --quiet -; {build}", has_network=True)
     host.boot()

@@ -43,6 +43,7 @@ MAIL_HOST_PATHS: Final = (
     *("/var/backups/sora", "/var/lib/sora-doctor", "/var/spool/sora", "/usr/local/bin/sora-admin", "/etc/systemd"),
     *("/etc/postfix", "/etc/rspamd", "/var/lib/rspamd", "/etc/letsencrypt", "/etc/dovecot"),
     *("/etc/default/postsrsd", "/etc/postsrsd.conf", "/etc/postsrsd.secret"),
+    *("/etc/unbound", "/var/lib/sora-resolver.inc"),
 )
 """Files and folders that a mail host has, and a new machine lacks."""
 PROGRAMS_VARIABLE: Final = "SORA_TEST_PROGRAMS"

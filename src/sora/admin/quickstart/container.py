@@ -17,7 +17,7 @@ from sora.host.container import volumes
 from sora.host.container.engine import EXEC_COMMAND
 from sora.host.container.image_settings import update_settings
 from sora.host.container.variables import HostVariables, follow_variables, read_variables, record_variables
-from sora.host.setup import host, postfix_domains, sender_rewriting, spam_filter, unit
+from sora.host.setup import filter_resolver, host, postfix_domains, sender_rewriting, spam_filter, unit
 from sora.storage.disk.root_access import write_file_safely
 
 PASSWORD_FILE: Final = Path("/etc/sora-host/first-password")
@@ -65,6 +65,8 @@ def start_host() -> None:
     else:
         for step in follow_variables(variables, _ROOT):
             print_text(step)
+    if not spam_filter.is_running():
+        _prepare_spam_filter()
     if failed := _start_services():
         _print_failures()
         print_text(f"The host runs without {' and '.join(failed)}: `{EXEC_COMMAND} journalctl` says more.", err=True)
@@ -123,6 +125,19 @@ def _run_quickstart(variables: HostVariables) -> None:
 def _print_failures() -> None:
     log = host.run_program("journalctl", "--grep", f"{host.START_FAILURE_TEXT}|fatal:")
     print_text("\n".join(log.splitlines()[-_FAILURE_LINES_MAX:]))
+
+
+def _prepare_spam_filter() -> None:
+    """Choose Rspamd's resolver, and bring the settings that nobody has changed up to date."""
+    try:
+        if (_DISABLED_FOLDER / filter_resolver.PACKAGE).exists():
+            filter_resolver.choose_resolver(has_unbound=False)
+        else:
+            filter_resolver.set_up_resolver(print_text)
+        spam_filter.update_checks()
+    except OSError as error:
+        # A host with a full disk must still start.
+        print_text(f"Rspamd keeps its former settings: {error}", err=True)
 
 
 def _start_services() -> list[str]:

@@ -28,6 +28,7 @@ from sora.host.setup import (
     answers,
     certificate,
     configuration,
+    filter_resolver,
     host,
     postgresql,
     sender_rewriting,
@@ -422,10 +423,12 @@ def _set_up(planned: QuickstartPlan, programs: Path, *, converts_database: bool 
     was_complete, backups = planned.is_complete and not was_interrupted, planned.backup_directory
     _mark_unfinished(is_unfinished=not was_complete)
     is_first = backups is not None and not backups.exists()
+    # Rspamd starts as soon as it is installed, so its resolver comes first.
+    has_new_resolver = planned.has_spam_filter and filter_resolver.set_up_resolver(print_text)
     for line in planned.apply_changes():
         print_text(line)
     _hand_over_backups(backups)
-    if planned.has_spam_filter and not (was_complete and spam_filter.is_running()):
+    if has_new_resolver or (planned.has_spam_filter and not (was_complete and spam_filter.is_running())):
         spam_filter.start(planned.packages)
     if planned.rewrites_senders:
         host.start_service(sender_rewriting.PACKAGE, again=not was_complete)

@@ -5,6 +5,7 @@ from collections.abc import Awaitable
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final
 
+from sora.host.checks.blocklist_checks import check_blocklists
 from sora.host.checks.dkim_signature import find_record_problem, parse_tags
 from sora.host.checks.examined_service import DoctorFinding, ExaminedService, make_error, make_failure, make_warning
 from sora.host.checks.sender_policy import (
@@ -30,7 +31,7 @@ _TRANSPORT_POLICY_FIELDS: Final = {
 
 
 async def check_dns(service: ExaminedService) -> list[DoctorFinding]:
-    """Check addresses, reverse names, MX, SPF, DKIM, DMARC, MTA-STS and the records for mail clients."""
+    """Check addresses, reverse names, MX, SPF, DKIM, DMARC, MTA-STS, the records for mail clients, and blocklists."""
     relay_host = await service.run_in_thread(service.host.find_relay_host)
     try:
         addresses = await _find_addresses(service, service.hostname)
@@ -52,7 +53,7 @@ async def check_dns(service: ExaminedService) -> list[DoctorFinding]:
         findings += await _catch_failure(_check_dmarc(service, domain))
         findings += await _catch_failure(_check_transport_policy(service, domain))
         findings += await _catch_failure(_check_client_records(service, domain))
-    return list(dict.fromkeys(findings))
+    return list(dict.fromkeys(findings + await check_blocklists(service)))
 
 
 async def _answers_at_all(service: ExaminedService) -> bool:

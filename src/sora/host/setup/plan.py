@@ -16,6 +16,7 @@ from sora.host.setup import (
     certificate,
     configuration,
     dkim_keys,
+    filter_resolver,
     host,
     postfix,
     postgresql,
@@ -425,7 +426,7 @@ def make_plan(
         text = read_authorities(authority_ca_file).decode("ascii", "replace")
         files.append(TextFile(path=configuration.AUTHORITY_CA_FILE, text=text))
     if parts.has_spam_filter:
-        files += spam_filter.make_files()
+        files += spam_filter.make_files() + filter_resolver.make_files()
     given, hooks, certificate_remarks = _plan_certificate(given, in_force, site.config)
     files, remarks = files + hooks, remarks + certificate_remarks
     main_changes = postfix.plan_settings(
@@ -468,6 +469,7 @@ def make_plan(
         packages=[
             *postgresql.list_missing_packages(in_force),
             *(spam_filter.list_missing_packages() if parts.has_spam_filter else ()),
+            *(filter_resolver.list_missing_packages() if parts.has_spam_filter else ()),
             *(sender_rewriting.list_missing_packages() if rewrites_senders else ()),
             *(smarthost.list_missing_packages() if smarthost is not None else ()),
         ],

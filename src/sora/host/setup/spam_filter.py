@@ -1,6 +1,8 @@
 """Sets up Rspamd for quickstart: it marks spam, learns from users, and signs mail with DKIM and ARC."""
 
+import re
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -26,6 +28,9 @@ SELECTOR_SETTING: Final = f'selector_map = "{KEY_FOLDER}/{SELECTOR_TABLE}";'
 GROUP: Final = "_rspamd"
 RELAY_TAG: Final = "sora-relay"
 """How Postfix tells Rspamd that mail has come to the port for sora's outgoing mail. No sender can claim that."""
+RESOLVER_FILE: Final = Path("/var/lib/sora-resolver.inc")
+"""Exists while Rspamd is to use Unbound. It is in no volume or backup: another image or host may lack Unbound."""
+_RESOLVER_SETTING: Final = f'.include(try=true,priority=1,duplicate=merge) "{RESOLVER_FILE}"'
 _SETTINGS_FOLDER: Final = Path("/etc/rspamd")
 _FORMER_KEYS: Final = f"""\
 # From `sora-admin quickstart`. Each domain has a key of its own, and no other domain is signed for.
@@ -84,7 +89,60 @@ sora_forwards {{
   want_spam = yes;
 }}
 """
+_FORMER_LEARNING: Final = "# From `sora-admin quickstart`.\nautolearn = true;\n"
+# The classifier needs 200 good messages, and users teach it only those that they move out of Junk.
+# Minor lists do not count: one of them is nearly always out of service.
+_LEARNING: Final = """\
+# From `sora-admin quickstart`. As `autolearn = true`, but a low score proves nothing if a main check has failed.
+autolearn = <<EOD
+return function(task)
+  if task:get_metric_action() == 'reject' then return 'spam' end
+  if task:get_metric_score()[1] >= 0 then return 'neither' end
+  -- No list is asked about a private address, such as that of a gateway which hides the sender.
+  local ip = task:get_from_ip()
+  local is_private = ip and ip:is_valid() and ip:is_local() and tostring(ip) ~= '127.0.0.1' and tostring(ip) ~= '::1'
+  if is_private and not task:get_user() then return 'neither' end
+  for _, symbol in ipairs({
+    'SPAMHAUS_FAIL', 'RBL_SPAMHAUS_BLOCKED', 'RBL_SPAMHAUS_BLOCKED_OPENRESOLVER',
+    'DBL_FAIL', 'DBL_BLOCKED', 'DBL_BLOCKED_OPENRESOLVER',
+    'URIBL_MULTI_FAIL', 'URIBL_BLOCKED', 'SURBL_MULTI_FAIL', 'SURBL_BLOCKED',
+    'R_SPF_DNSFAIL', 'R_DKIM_TEMPFAIL', 'DMARC_DNSFAIL', 'DMARC_POLICY_REJECT', 'DMARC_POLICY_QUARANTINE',
+  }) do
+    if task:has_symbol(symbol) then return 'neither' end
+  end
+  return 'ham'
+end
+EOD
+"""
+# The other lists stay monitored: their answers are bit masks, so any invented address would count as a listing.
+_BLOCKLISTS: Final = """\
+# From `sora-admin quickstart`. Rspamd would silently skip a list that has failed, and then learn spam as good mail.
+rbls {
+  spamhaus { disable_monitoring = true; }
+  DBL { disable_monitoring = true; }
+}
+"""
+_FORGERIES: Final = """\
+# From `sora-admin quickstart`. Forgeries go to Junk. They are not refused, because mailing lists also break DMARC.
+rules {
+  FORGERY {
+    expression = "DMARC_POLICY_REJECT | DMARC_POLICY_QUARANTINE";
+    # Not if these symbols have no weight, as for a trusted ARC signer.
+    limit = 0.01;
+    require_action = ["no action", "greylist"];
+    action = "add header";
+  }
+}
+"""
+_CHECK_FILES: Final = {
+    "local.d/classifier-bayes.conf": _LEARNING,
+    "local.d/rbl.conf": _BLOCKLISTS,
+    "local.d/force_actions.conf": _FORGERIES,
+    "local.d/options.inc": f"# From `sora-admin quickstart`. Names Unbound if that works here.\n{_RESOLVER_SETTING}\n",
+}
+"""The settings that depend on nothing else, so that a container can take them over without quickstart."""
 _FORMER_TEXTS: Final = {
+    _LEARNING: _FORMER_LEARNING,
     _VERDICTS: _FORMER_VERDICTS,
     _OWN_MAIL: _FORMER_OWN_MAIL,
     _KEYS: _FORMER_KEYS,
@@ -95,6 +153,7 @@ _NEEDED_WORDS: Final = {
     "override.d/dkim_signing.conf": (SIGNING_FIELD, "Rspamd may sign forged mail"),
     "local.d/milter_headers.conf": ("X-Spam-Flag", "a sender's X-Spam-Flag overrules Rspamd"),
     "local.d/settings.conf": (RELAY_TAG, "Rspamd may mark or refuse mail on its way out"),
+    "local.d/force_actions.conf": ("DMARC", "forged mail may reach INBOX"),
 }
 """A word that a file of the operator must contain, and what happens otherwise."""
 _FILES: Final = {
@@ -103,10 +162,9 @@ _FILES: Final = {
     "override.d/dkim_signing.conf": _SIGNING_RULE,
     "local.d/arc.conf": _KEYS + _SEALING,
     "local.d/redis.conf": '# From `sora-admin quickstart`.\nservers = "127.0.0.1";\n',
-    # The classifier needs 200 good messages, and users teach it only those that they move out of Junk.
-    "local.d/classifier-bayes.conf": "# From `sora-admin quickstart`.\nautolearn = true;\n",
     "local.d/milter_headers.conf": _VERDICTS,
     "local.d/settings.conf": _OWN_MAIL,
+    **_CHECK_FILES,
 }
 
 
@@ -135,6 +193,28 @@ def make_files() -> list[TextFile]:
     """Return Rspamd's settings. Files that the operator has written are left out."""
     files = [TextFile(path=_SETTINGS_FOLDER / name, text=text) for name, text in _FILES.items()]
     return [file for file in files if file.read_present() in (None, _FORMER_TEXTS.get(file.text))]
+
+
+def update_checks() -> None:
+    """Write the newer settings for incoming mail, if quickstart has set Rspamd up. The operator's files stay."""
+    if (_SETTINGS_FOLDER / "local.d/dkim_signing.conf").exists():
+        for file in make_files():
+            if file.text in _CHECK_FILES.values():
+                file.write_file()
+
+
+def read_operator_settings(name: str) -> str:
+    """Return the files of this name in `override.d` and `local.d`, in that order and without comments."""
+    texts = []
+    for folder in ("override.d", "local.d"):
+        with suppress(OSError):
+            texts.append((_SETTINGS_FOLDER / folder / name).read_text("utf-8", "replace"))
+    return re.sub(r"#.*|/\*(?s:.*?)\*/", "", "\n".join(texts))
+
+
+def includes_resolver() -> bool:
+    """Tell whether Rspamd's options read `RESOLVER_FILE`."""
+    return RESOLVER_FILE.name in read_operator_settings("options.inc")
 
 
 def list_remarks() -> list[str]:

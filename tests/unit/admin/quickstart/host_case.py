@@ -13,6 +13,7 @@ from sora.embedded.binaries import PostgresBinaries
 from sora.host.setup import (
     certificate,
     configuration,
+    filter_resolver,
     host,
     plan,
     postgresql,
@@ -72,6 +73,7 @@ class QuickstartHostCase(CliTestCase):
         self.patch(configuration, "BACKUP_KEY", self.folder / "backup-key")
         self.patch(configuration, "AUTHORITY_CA_FILE", self.folder / "authority-ca.pem")
         self.patch(spam_filter, "_SETTINGS_FOLDER", self.folder / "rspamd")
+        self.patch(filter_resolver, "SETTINGS_FILE", self.folder / "unbound.conf")
         self.patch(smarthost, "FILE", self.folder / "smarthost")
         self.patch(location, "DKIM_RECORD_FOLDER", self.folder / "dkim")
         for name in ("SETTINGS_FILE", "SECRET_FILE", "VERSION_2_FILE"):

@@ -10,7 +10,7 @@ from twisted.trial import unittest
 from sora.admin.quickstart import container
 from sora.core.errors import Impossible
 from sora.host.container import volumes
-from sora.host.setup import host, postfix_domains, sender_rewriting
+from sora.host.setup import filter_resolver, host, postfix_domains, sender_rewriting, spam_filter
 
 VARIABLES = {"SORA_DOMAIN": "example.org", "SORA_HOSTNAME": "mail.example.org"}
 
@@ -33,6 +33,8 @@ class ContainerStartTests(unittest.SynchronousTestCase):
         self.patch(host, "make_folder", lambda *_, **__: None)
         self.patch(host, "wait_until", lambda *_: self.steps.append("wait for Rspamd"))
         self.patch(host, "read_postfix_list", lambda _: ["mail.example.org"])
+        self.patch(spam_filter, "is_running", lambda: False)
+        self.patch(filter_resolver, "set_up_resolver", lambda _: self.steps.append("choose the resolver"))
         self.patch(postfix_domains, "find_refused_domains", lambda _: [])
 
     def run_quickstart(self, command: list[str], *, input: bytes, check: bool) -> subprocess.CompletedProcess[bytes]:
@@ -71,6 +73,12 @@ class ContainerStartTests(unittest.SynchronousTestCase):
         self.assertIn("sora does not start", self.printed)
         self.assertIn("runs without sora:", self.printed[-1])
         self.assertEqual(self.steps.index("wait for Rspamd") + 1, self.steps.index("postfix"))
+
+    def test_resolver_is_chosen_before_rspamd_starts_and_a_full_disk_does_not_stop_the_start(self) -> None:
+        self.patch(spam_filter, "update_checks", mock.Mock(side_effect=OSError("No space left on device")))
+        container.start_host()
+        self.assertLess(self.steps.index("choose the resolver"), self.steps.index("rspamd"))
+        self.assertIn("Rspamd keeps its former settings: No space left on device", self.printed)
 
     def test_secret_of_postsrsd_is_made_only_once(self) -> None:
         self.patch(volumes, "require_mounts", lambda _: None)

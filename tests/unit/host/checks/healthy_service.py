@@ -21,6 +21,7 @@ from sora.host.setup.self_test import MailTrial
 from sora.net.dns_client import DnsUnavailable
 from sora.recovery.backup.disks import DiskProbe, PlaceDistance
 from sora.storage.interfaces.backups import BackupRecord
+from tests.support import blocklists
 from tests.unit.admin.cli_case import CliTestCase
 
 GIB = 2**30
@@ -40,6 +41,7 @@ addr = ":993"
 tls = true
 """
 RECORDS = {
+    **{(name, "A"): addresses for name, addresses in blocklists.ENTRIES.items()},
     (HOST, "A"): [ADDRESS],
     ("1.2.0.192.in-addr.arpa", "PTR"): [HOST],
     ("example.org", "MX"): [f"10 {HOST}"],

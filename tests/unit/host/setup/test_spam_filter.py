@@ -66,7 +66,7 @@ class SpamFilterTests(unittest.SynchronousTestCase):
         self.assertEqual(list_lines("link.example"), [])
 
     def test_quickstart_keeps_rspamd_settings_that_the_operator_has_edited(self) -> None:
-        self.assertEqual(len(spam_filter.make_files()), 7)
+        self.assertEqual(len(spam_filter.make_files()), 10)
         changed, *_ = spam_filter.make_files()
         changed.path.parent.mkdir()
         changed.path.write_text('selector = "2024";\n')
@@ -93,13 +93,13 @@ class SpamFilterTests(unittest.SynchronousTestCase):
         files = [file for file in spam_filter.make_files() if file.text in spam_filter._FORMER_TEXTS]
         self.assertEqual(
             [file.path.name for file in files],
-            ["dkim_signing.conf", "arc.conf", "milter_headers.conf", "settings.conf"],
+            ["dkim_signing.conf", "arc.conf", "milter_headers.conf", "settings.conf", "classifier-bayes.conf"],
         )
         files[0].path.parent.mkdir()
         for addition, is_replaced in (("", True), ("# mine\n", False)):
             for file in files:
                 file.path.write_text(spam_filter._FORMER_TEXTS[file.text] + addition)
-            self.assertEqual([file in spam_filter.make_files() for file in files], [is_replaced] * 4)
+            self.assertEqual([file in spam_filter.make_files() for file in files], [is_replaced] * 5)
             self.assertEqual(len(spam_filter.list_remarks()), 0 if is_replaced else 2)
         for file in files:
             file.path.write_text(file.text)

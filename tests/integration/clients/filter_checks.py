@@ -1,0 +1,100 @@
+"""Runs on an isolated host: sets up the real Rspamd and Unbound, and prints what becomes of some messages."""
+
+# ruff: noqa: T201  this is a program
+import json
+import os
+import signal
+import subprocess
+import sys
+import uuid
+from email.utils import formatdate
+from pathlib import Path
+from urllib.request import ProxyHandler, Request, build_opener
+
+from sora.host.setup import filter_resolver, host, spam_filter
+from sora.host.setup.files import TextFile
+from tests.support import blocklists
+from tests.support.blocklists import GOOD_CLIENT, LISTED_CLIENT, LISTED_DOMAIN
+
+INTERNET, PUBLIC_RESOLVER = "127.0.0.53", "127.0.0.54"
+FORGER = "198.51.100.8"
+# Rspamd compiles no patterns, and asks nothing except the DNS.
+FILES = {
+    "/etc/rspamd/suffixes": "com\nnet\norg\n",
+    "/etc/rspamd/override.d/options.inc": (
+        'disable_hyperscan = true; url_tld = "/etc/rspamd/suffixes"; task_timeout = 120s;\n'
+    ),
+    "/etc/rspamd/override.d/fuzzy_check.conf": "enabled = false;\n",
+    "/etc/rspamd/override.d/greylist.conf": "enabled = false;\n",
+    "/etc/rspamd/override.d/hfilter.conf": "enabled = false;\n",
+    "/etc/resolv.conf": f"nameserver {PUBLIC_RESOLVER}\n",
+    "/etc/unbound/unbound.conf.d/test.conf": blocklists.make_unbound_settings(INTERNET),
+}
+
+
+def start_name_server(*words: str) -> None:
+    server = subprocess.Popen([sys.executable, blocklists.__file__, *words], stdout=subprocess.PIPE)
+    assert server.stdout is not None
+    assert server.stdout.readline() == b"listening\n"
+
+
+def count_learnt_ham() -> str:
+    return host.run_program("redis-cli", "hget", "RS", "learns_ham")
+
+
+def print_verdict(label: str, client: str, domain: str) -> None:
+    words = " ".join(f"the {label} report number {number} is ready for you" for number in range(9))
+    message = (
+        f"Received: from desk by mx.{domain} with ESMTPS; {formatdate()}\r\n"
+        * 2
+        + f"From: Bob <bob@{domain}>\r\nTo: Ann <ann@example.org>\r\nSubject: Report\r\nDate: {formatdate()}\r\n"
+        f"Message-ID: <{uuid.uuid4()}@{domain}>\r\nMIME-Version: 1.0\r\nContent-Type: text/plain\r\n\r\n"
+        f"{words} at https://{domain}/\r\n"
+    )
+    envelope = {"IP": client, "From": f"bob@{domain}", "Rcpt": "ann@example.org", "Queue-Id": "1"}
+    envelope |= dict.fromkeys(("Helo", "Hostname"), f"mx.{domain}")
+    before = count_learnt_ham()
+    request = Request("http://127.0.0.1:11333/checkv2", message.encode(), envelope)
+    with build_opener(ProxyHandler({})).open(request) as answer:
+        verdict = json.load(answer)
+    print(label, verdict["score"], {name: one["score"] for name, one in verdict["symbols"].items()}, file=sys.stderr)
+    sign = "negative" if verdict["score"] < 0 else "positive"
+    print(f"{label}: {verdict['action']}, {sign}{', learnt' if count_learnt_ham() != before else ''}")
+
+
+def start_rspamd() -> "subprocess.Popen[bytes]":
+    rspamd = subprocess.Popen(["rspamd", "--no-fork", "-u", "_rspamd", "-g", "_rspamd"], start_new_session=True)
+    assert host.wait_until(lambda: host.is_port_used("127.0.0.1", 11333), spam_filter.START_TIME_MAX)
+    return rspamd
+
+
+def main() -> None:
+    for name, text in FILES.items():
+        TextFile(path=Path(name), text=text).write_file()
+    for file in spam_filter.make_files():
+        file.write_file()
+    filter_resolver.SETTINGS_FILE.write_text(filter_resolver._SETTINGS)
+    subprocess.Popen(["redis-server", "--save", ""], stdout=subprocess.DEVNULL, cwd="/run")
+    start_name_server("refusing", PUBLIC_RESOLVER)
+    assert host.wait_until(lambda: host.is_port_used("127.0.0.1", 6379), 120)
+
+    filter_resolver.set_up_resolver(print)
+    rspamd = start_rspamd()
+    print_verdict("unchecked spam", LISTED_CLIENT, LISTED_DOMAIN)
+    os.killpg(rspamd.pid, signal.SIGKILL)
+    assert host.wait_until(lambda: not host.is_port_used("127.0.0.1", 11333), 120)
+
+    start_name_server("answering", INTERNET)
+    host.start_service(filter_resolver.PACKAGE, again=True)
+    assert host.wait_until(filter_resolver.can_resolve, 120)
+    filter_resolver.set_up_resolver(print)
+    start_rspamd()
+    print_verdict("listed spam", LISTED_CLIENT, LISTED_DOMAIN)
+    print_verdict("forgery", FORGER, "strict-example.com")
+    print_verdict("without a policy", FORGER, "mild-example.com")
+    print_verdict("hidden sender", "172.18.0.1", "mild-example.com")
+    print_verdict("genuine", GOOD_CLIENT, "strict-example.com")
+
+
+if __name__ == "__main__":
+    main()
