@@ -5,9 +5,11 @@ export CONTAINERS_CONF=$ENGINE/containers.conf CONTAINERS_STORAGE_CONF=$ENGINE/s
 export DOCKER_HOST=unix:///run/podman.sock COMPOSE_PROGRESS=plain
 HERE=$CHECKOUT/tests/documentation
 HOST_IMAGE=docker.io/library/sora-host-mail
+PREVIOUS_IMAGE=sora-host:$PREVIOUS_RELEASE
 CONTAINER=sora-host-mail-1
 PASSWORD='a long password'
 trap 'echo "failed in ${FUNCNAME[*]}: $BASH_COMMAND" >&2' ERR
+source "$HERE/container_web_scenes.sh"
 
 wait_for() {
     for _ in $(seq 90); do "$@" > /dev/null 2>&1 && return; sleep 2; done
@@ -64,6 +66,11 @@ build_image() {
 build_images() {
     configure_engine
     podman image exists debian:13-slim || make_base_image
+    if ! podman image exists "$PREVIOUS_IMAGE"; then
+        git archive --prefix=previous/ "$PREVIOUS_RELEASE" | tar -x -C "$ENGINE"
+        build_image --target host --tag "$PREVIOUS_IMAGE" "$ENGINE/previous"
+        rm -r "$ENGINE/previous"
+    fi
     build_image --target host --tag sora-host .
     build_image --tag docker.io/library/sora .
     build_image --tag docker.io/library/postgres:18 --file "$HERE/postgres.Dockerfile" "$HERE"
@@ -74,8 +81,18 @@ make() {
     [ "$*" = image ]
 }
 
+git() {
+    if [ "$*" = 'checkout FORMER_COMMIT' ]; then
+        command git -C "$CHECKOUT" show "$PREVIOUS_RELEASE:compose.yaml" > /srv/clone/compose.yaml
+    else
+        command git "$@"
+    fi
+}
+
 docker() {
     case "$*" in
+        # Only the rollback builds without options.
+        'compose build') podman tag "$PREVIOUS_IMAGE" $HOST_IMAGE ;;
         'compose build '*)
             printf 'FROM sora-host\nRUN echo "# newer" | tee -a %s\n' \
                 "$(echo /usr/share/sora-host/etc/{rspamd/rspamd.conf,postfix/main.cf})" |
@@ -83,6 +100,7 @@ docker() {
         # With --rm, Podman 4.3 tells Compose no exit code.
         'compose run --rm '*)
             local status=0
+            [[ $* != *BACKUP_NAME* ]] || set -- "${@/BACKUP_NAME/$(cat /srv/backup-name)}"
             timeout --foreground 900 docker-compose run --name once "${@:4}" || status=$?
             podman rm --force once > /dev/null 2>&1
             return $status ;;
@@ -144,6 +162,8 @@ set_up_machines() {
     printf '%s\n' 'link set lo up' 'link set uplink up' 'address add 192.0.2.1/24 dev uplink' | ip -batch -
     printf '%s\n' 'link set lo up' 'link set uplink up' 'address add 192.0.2.2/24 dev uplink' | ip -n outside -batch -
     start_internet
+    set_up_web_servers
+    install -D -m 644 -t /srv/clone/etc/host "$CHECKOUT/etc/host/web-server.yaml"
     install -D -m 644 -t /srv/clone/etc "$CHECKOUT"/etc/compose.{yaml,toml}
     cp "$CHECKOUT/compose.yaml" /srv/clone
     cat > /srv/clone/compose.override.yaml <<END
@@ -160,14 +180,18 @@ END
     wait_for test -S /run/podman.sock
 }
 
-# Starts a name server, a certificate authority, the mail server of example.com, and a smarthost.
+# Starts a name server that blocklists refuse, a certificate authority, the mail server of example.com, and a smarthost.
 start_internet() {
     openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=others -keyout /srv/others.key -out /srv/others.pem \
         -addext subjectAltName=DNS:acme.example.net,DNS:smtp.example.net
+    printf 'address add 192.0.2.%s/24 dev uplink\n' 3 4 | ip -n outside -batch -
+    start_daemon lists "${OUTSIDE[@]}" "$PYTHON" -I "$CHECKOUT/tests/support/blocklists.py" answering 192.0.2.3
+    start_daemon refusals "${OUTSIDE[@]}" "$PYTHON" -I "$CHECKOUT/tests/support/blocklists.py" refusing 192.0.2.4
     publish_records < /dev/null
     echo '{"pebble": {"listenAddress": ":443", "managementListenAddress": ":15000", "httpPort": 80, "tlsPort": 443,
         "certificate": "/srv/others.pem", "privateKey": "/srv/others.key"}}' > /srv/pebble.json
-    start_daemon authority "${OUTSIDE[@]}" env PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 pebble -config /srv/pebble.json
+    start_daemon authority "${OUTSIDE[@]}" env PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 PEBBLE_AUTHZREUSE=0 \
+        pebble -config /srv/pebble.json
     wait_for curl --fail --cacert /srv/others.pem --output /srv/root.pem https://acme.example.net:15000/roots/0
     cat /srv/root.pem >> /srv/others.pem
     install -d -o nobody /srv/page
@@ -181,6 +205,7 @@ publish_records() {
     if [ -e /srv/dns.pid ]; then kill "$(cat /srv/dns.pid)"; wait_for test ! -d "/proc/$(cat /srv/dns.pid)"; fi
     # With --no-daemon, it would answer nobody while Rspamd holds a TCP connection.
     start_daemon dns "${OUTSIDE[@]}" dnsmasq --keep-in-foreground --no-resolv --no-hosts --conf-file=/srv/records --local=/#/ \
+        --bind-interfaces --listen-address=192.0.2.2 --server=/spamhaus.org/uribl.com/surbl.org/192.0.2.4 \
         --host-record=mail.example.org,autoconfig.example.org,autodiscover.example.org,192.0.2.1 \
         --host-record=other.example.net,acme.example.net,smtp.example.net,192.0.2.2 \
         --mx-host=example.com,other.example.net '--txt-record=example.com,v=spf1 mx -all'
@@ -249,6 +274,46 @@ try_half_dead_host() {
     in_host sed -i '/^message_size_limit/s/000000000$//' /etc/postfix/main.cf
 }
 
+# Unbound reaches no name server at first, as where port 53 is closed. The next start finds the imitated ones.
+try_refusing_blocklists() {
+    in_host sora-admin doctor 2>&1 | grep -i 'spamhaus.*refuse\|refuse.*spamhaus'
+    (cd "$CHECKOUT" && "$PYTHON" -c 'from tests.support import blocklists; print(blocklists.make_unbound_settings("192.0.2.3"))') |
+        in_host tee /etc/unbound/unbound.conf.d/imitation.conf
+}
+
+is_listed_client_noticed() {
+    printf 'Subject: Offer\n\nHello\n' | in_host rspamc --ip 198.51.100.66 | grep RBL_SPAMHAUS_CSS
+}
+
+try_answering_blocklists() {
+    wait_for is_listed_client_noticed
+    if in_host sora-admin doctor 2>&1 | grep -i spamhaus; then return 1; fi
+    in_host rm /etc/unbound/unbound.conf.d/imitation.conf
+}
+
+try_page_of_rspamd() {
+    local password page=(curl --silent --show-error --fail http://127.0.0.1:11334/stat)
+    password=$(in_host sed -n 's/^password = "\(.*\)";/\1/p' /etc/rspamd/local.d/worker-controller.inc)
+    "${page[@]}" --header "Password: $password"
+    expect_failure 'error: 40' "${page[@]}" --header 'Password: q1'
+    expect_failure 'error: 40' "${page[@]}" --header 'X-Forwarded-For: 127.0.0.1'
+}
+
+try_pull_service() {
+    expect_failure sora-pull.service in_host systemctl enable --now sora-pull
+    echo "$PASSWORD" | in_host sora-admin accounts create --email copy@example.org --password-stdin
+    echo "$PASSWORD" | in_host tee '/etc/pull secret'
+    in_host tee /etc/systemd/system/sora-pull.service <<'END'
+[Service]
+ExecStart=/usr/bin/sora-admin pull --email copy@example.org --host mail.example.org --user ann@example.org \
+    --password-from "file:/etc/pull secret" --every 10m
+END
+    in_host systemctl enable --now sora-pull
+    wait_for in_host sh -c 'sora-admin messages list --email copy@example.org | grep numbered'
+    in_host systemctl disable --now sora-pull
+    in_host systemctl status
+}
+
 try_new_host() {
     local password
     password=$(in_host cat /etc/sora-host/first-password)
@@ -267,6 +332,9 @@ try_new_host() {
     if grep 'seems to hide' /srv/doctor.log; then return 1; fi
     for _ in $(seq 8); do relay_from_gateway; done
     in_host sora-admin doctor ports | grep 'seems to hide'
+    try_page_of_rspamd
+    try_pull_service
+    try_refusing_blocklists
     try_crash_of_rspamd
     try_half_dead_host
     for service in postsrsd postfix sora; do
@@ -325,6 +393,38 @@ try_restored_host() {
     expect_changes
     try_mail 3 smarthost
     in_host systemctl start sora-backup
+}
+
+run_upgrade_of_guide() {
+    eval "$(sed -n '/^docker compose build --pull/,/^docker compose.* up --wait/p' "$CHECKOUT/docs/start/compose.md")"
+}
+
+start_previous_release() {
+    docker compose down --volumes
+    printf 'SORA_DOMAIN=example.org\nSORA_HOSTNAME=mail.example.org\n' > .env
+    git checkout FORMER_COMMIT
+    docker compose build
+    docker compose up --wait
+    in_host sora-admin dns example.org | publish_records
+    echo "$PASSWORD" | in_host sora-admin accounts create --email ann@example.org --password-stdin
+    try_mail 0 direct
+    wait_for in_host grep done /etc/sora-host/last-backup
+    in_host sora-admin backup | grep -oE '[0-9]{8}T[0-9]{6}Z' | head -n 1 > /srv/backup-name
+}
+
+upgrade_previous_release() {
+    local former
+    former=$(podman inspect --format '{{.Id}}' $CONTAINER)
+    cp "$CHECKOUT/compose.yaml" .
+    in_host sed -i '1i misspelt = 1' /etc/sora.toml
+    expect_failure misspelt run_upgrade_of_guide
+    podman exec "$former" sed -i 1d /etc/sora.toml
+    podman exec "$former" check-health
+    run_upgrade_of_guide
+    in_host sora-admin quickstart example.org --yes
+    in_host systemctl status unbound
+    try_page_of_rspamd
+    try_mail 1 direct
 }
 
 # ---------------------------------------------------------------- the store alone

@@ -18,15 +18,27 @@ from typing import Final
 
 from tests.documentation.pages import GUIDES, IN_CONTAINERS, follow_block, list_blocks
 from tests.documentation.terminal import run_with_answers
+from tests.documentation.upgrade import PREVIOUS_RELEASE
 from tests.support.programs import CHECKOUT, ProgramFailed
 
 SCENES: Final = Path(__file__).with_name("container_scenes.sh")
 PAGES: Final = {page.stem: page for page in GUIDES if f"<!-- {IN_CONTAINERS} -->" in page.read_text()}
 TIME_MAX: Final = 3600.0
 """Seconds for one script."""
-NEEDED_PROGRAMS: Final = ("debootstrap", "podman", "docker-compose", "dkimverify", "dnsmasq", "pebble", "smtp-sink")
+NEEDED_PROGRAMS: Final = (
+    "debootstrap",
+    "podman",
+    "docker-compose",
+    "dkimverify",
+    "dnsmasq",
+    "pebble",
+    "smtp-sink",
+    "nginx",
+    "caddy",
+)
 PACKAGES: Final = (
     "debootstrap podman runc netavark aardvark-dns iptables catatonit python3-dkim dnsmasq-base pebble postfix curl"
+    " nginx caddy"
 )
 
 
@@ -35,6 +47,7 @@ def run_script(engine: Path, folder: Path, script: str, answers: Sequence[str] |
     start = time.monotonic()
     variables = {name: os.environ[name] for name in ("PATH", "TMPDIR") if name in os.environ}
     variables |= {"ENGINE": str(engine), "HOME": str(engine), "CHECKOUT": str(CHECKOUT), "BASH_ENV": str(SCENES)}
+    variables |= {"PREVIOUS_RELEASE": PREVIOUS_RELEASE, "PYTHON": sys.executable}
     done = run_with_answers(["bash", "-eEc", script], answers, seconds=TIME_MAX, folder=folder, variables=variables)
     if done.returncode != 0:
         raise ProgramFailed(f"{script}\nended with status {done.returncode}:\n{done.stdout[-8000:]}")
