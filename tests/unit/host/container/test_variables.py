@@ -10,24 +10,10 @@ from sora.config.load import SecretRequirement, load_configuration
 from sora.core.errors import Impossible
 from sora.host.container.variables import follow_variables, read_variables
 from sora.host.setup import host
-from sora.host.setup.answers import MailSite
-from sora.host.setup.configuration import ServiceParts, make_text
 from sora.storage.disk.root_access import FileOwner
+from tests.unit.host.container.example_host import make_host_text
 
 NAMES = {"SORA_DOMAIN": "example.org", "SORA_HOSTNAME": "mail.example.org"}
-SITE = MailSite(
-    domain="example.org",
-    hostname="mail.example.org",
-    email="ann@example.org",
-    config=Path("/etc/sora.toml"),
-    state=Path("/var/lib/sora"),
-    autoconfig_domains=("example.org",),
-)
-
-
-def make_host_text(*, has_web_server: bool) -> str:
-    parts = ServiceParts(has_web_ports=not has_web_server, has_web_server=has_web_server, has_letsencrypt=True)
-    return make_text(SITE, Path("/var/spool/postfix/sora"), parts)
 
 
 class ChangedVariableTests(unittest.SynchronousTestCase):

@@ -9,7 +9,7 @@ from sora.config.load import SecretRequirement, parse_configuration
 from sora.host.container import engine
 from sora.host.setup import host, web_server
 from tests.support.programs import CHECKOUT
-from tests.unit.host.container.test_variables import make_host_text
+from tests.unit.host.container.example_host import make_host_text
 
 BEHIND_WEB_SERVER = """
 [process]
