@@ -14,6 +14,7 @@ from sora.host.checks.sender_policy import (
     find_invalid_term,
     list_sender_policies,
 )
+from sora.host.container.engine import NAME_SERVER_STEP
 from sora.net.dns_client import DnsUnavailable
 from sora.protocols.autoconfig.records import make_records
 
@@ -37,7 +38,8 @@ async def check_dns(service: ExaminedService) -> list[DoctorFinding]:
         addresses = await _find_addresses(service, service.hostname)
     except DnsUnavailable as error:
         if not await _answers_at_all(service):
-            return [make_failure(f"DNS: {error}", "correct /etc/resolv.conf, or name another server with --dns-server")]
+            step = NAME_SERVER_STEP if service.host.is_compose_host() else "correct /etc/resolv.conf"
+            return [make_failure(f"DNS: {error}", f"{step}, or name another server with --dns-server")]
         addresses, findings = [], [_make_failure(error)]
     else:
         findings = await _check_host(service, addresses, sends_itself=relay_host is None)
@@ -93,7 +95,10 @@ async def _check_host(
     findings = []
     for address in addresses:
         own_addresses = [str(candidate) for candidate in own if candidate.version == address.version]
-        if own_addresses and str(address) not in own_addresses:
+        if address.version == 6 and not own_addresses and service.host.is_compose_host():
+            text = f"{name} leads to {address}, but this container takes mail only by IPv4"
+            findings.append(make_warning(text, f"remove the AAAA record of {name}"))
+        elif own_addresses and str(address) not in own_addresses:
             text = f"{name} leads to {address}, which is not this host: it has {', '.join(own_addresses)}"
             findings.append(make_error(text, f"change the address of {name} in the DNS to {own_addresses[0]}"))
         elif sends_itself:

@@ -68,7 +68,7 @@ _QUEUE_STEPS: Final = (
         "DOMAIN --smarthost HOST`",
     ),
     (r"SASL authentication failed", f"{_SMARTHOST_STEP}, then `postqueue -f`"),
-    (r"Host or domain name not found", "correct the DNS servers in /etc/resolv.conf, then run `postqueue -f`"),
+    (r"Host or domain name not found", "{dns_step}, then run `postqueue -f`"),
 )
 """Next steps by what the reason in Postfix's queue contains."""
 
@@ -534,6 +534,8 @@ def _check_waiting_mail(service: ExaminedService) -> list[DoctorFinding]:
     if not late:
         return findings
     reason, _ = Counter(mail.reason for mail in late).most_common(1)[0]
-    steps = (step for pattern, step in _QUEUE_STEPS if re.search(pattern, reason))
+    is_compose_host = service.host.is_compose_host()
+    dns_step = engine.NAME_SERVER_STEP if is_compose_host else "correct the DNS servers in /etc/resolv.conf"
+    steps = (step.format(dns_step=dns_step) for pattern, step in _QUEUE_STEPS if re.search(pattern, reason))
     text = f"mail has waited in Postfix's queue for more than an hour ({len(late)}), mostly because: {reason}"
     return [*findings, make_warning(text, next(steps, "`postqueue -p` lists them; `postqueue -f` tries them again"))]

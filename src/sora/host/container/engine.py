@@ -18,6 +18,8 @@ WEB_SERVER_ADVICE: Final = (
     f"`{EXEC_COMMAND} sora-admin web-server nginx` (or caddy, or traefik) prints the web server's settings, "
     "and the commands that install them."
 )
+NAME_SERVER_STEP: Final = "correct the machine's DNS servers and run `docker compose restart`"
+"""The engine writes the container's `/etc/resolv.conf`."""
 _NETWORK_ALIAS: Final = "sora-mail"
 _DOCKER_NAME_SERVER: Final = "127.0.0.11"
 

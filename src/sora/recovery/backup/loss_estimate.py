@@ -230,7 +230,8 @@ def _find_remedy(progress: FollowingProgress, format_command: Callable[[str], st
         return (
             f"if `findmnt --target {shlex.quote(place)}` shows `ro`, look for disk errors in `dmesg`, repair the file"
             " system, and mount it again; otherwise run `systemctl edit sora`, add"
-            f" `{make_write_setting(Path(place))}` under `[Service]`, and run `systemctl restart sora`"
+            f" `{make_write_setting(Path(place))}` under `[Service]`, and run `systemctl restart sora`."
+            " For a container, repair the disk on its machine, or mount the volume without `:ro`"
         )
     if obstacle is CopyObstacle.NO_PERMISSION:
         return "let the server's account read the secrets of [backup] and own the place, and restart the server"

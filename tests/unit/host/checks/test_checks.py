@@ -468,6 +468,11 @@ class DnsTests(DoctorTestCase):
         self.host.ip_versions = {4}
         self.assertEqual(self.examine(), [])
 
+    def test_doctor_warns_of_an_aaaa_record_of_the_compose_host(self) -> None:
+        self.host.is_contained = True
+        self.records[HOST, "AAAA"] = ["2001:db8::25"]
+        self.assert_next_step("remove the AAAA record", about="only by IPv4", severity=WARNING)
+
     def test_doctor_continues_its_checks_after_a_failed_dns_lookup(self) -> None:
         del self.records["_imaps._tcp.example.org", "SRV"]
         for name in ("1.2.0.192.in-addr.arpa", "_dmarc.example.org", HOST):
@@ -544,6 +549,10 @@ domains = ["{HOST}"]
     def test_doctor_reports_a_web_server_that_does_not_answer(self) -> None:
         self.host.closed_ports = {443}
         self.assert_next_step("web-server nginx", about="there is no webmail")
+
+    def test_doctor_names_the_variable_that_the_compose_host_lacks(self) -> None:
+        self.host.is_contained, self.host.forwards_challenges = True, False
+        self.assert_next_step("SORA_WEB_SERVER=machine", about="gets no certificates")
 
     def test_doctor_reports_a_web_server_that_keeps_the_challenges_of_the_authority(self) -> None:
         self.host.forwards_challenges = False
