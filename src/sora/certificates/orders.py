@@ -77,9 +77,10 @@ class CertificateOrderer:
         reactor: Reactor,
         timeouts: AuthorityTimeouts = AuthorityTimeouts(),
         can_begin: Callable[[str], Awaitable[bool]] | None = None,
+        can_retry: Callable[[str, int], Awaitable[bool]] | None = None,
     ) -> None:
         """`holder` is the name of this node in the lease. `can_begin` tells whether to order the first certificate of a
-        host now; None: always.
+        host now; None: always. `can_retry` takes a host and its failures, and tells whether to end its pause.
         """
         self._certificates = certificates
         self._leases = leases
@@ -91,6 +92,7 @@ class CertificateOrderer:
         self._reactor = reactor
         self._timeouts = timeouts
         self._can_begin = can_begin
+        self._can_retry = can_retry
         self._own_names: set[str] = set()
         """The hosts that have had a certificate of this authority since the start."""
         self._tried_names: set[str] = set()
@@ -118,11 +120,17 @@ class CertificateOrderer:
             missing = [name for name in missing if await self._can_begin(name)]
         if missing:
             await self._certificates.add_hosts(missing)
+        rows = [await self._shorten_pause(row, listing.now) for name, row in listing.rows.items() if name in names]
         return missing + [
-            name
-            for name, row in listing.rows.items()
-            if name in names and (self._is_due(row, listing.now) or schedule.is_suggestion_due(row, listing.now))
+            row.name for row in rows if self._is_due(row, listing.now) or schedule.is_suggestion_due(row, listing.now)
         ]
+
+    async def _shorten_pause(self, row: CertificateRow, now: datetime) -> CertificateRow:
+        """Return the row without its pause, if the cause may be gone and the authority has not demanded the pause."""
+        is_paused = row.retry_at is not None and row.retry_at > now and not row.barred
+        if is_paused and self._can_retry is not None and await self._can_retry(row.name, row.failures):
+            return await self._certificates.request_renewal(row.name)
+        return row
 
     def _is_due(self, row: CertificateRow, now: datetime) -> bool:
         """Tell whether to order a certificate now: by its schedule, or because the authority was changed."""

@@ -35,6 +35,7 @@ _FORMATS: Final[dict[str, Callable[[Any], str]]] = {
     "AAAA": lambda found: socket.inet_ntop(socket.AF_INET6, found.address),
     "CNAME": lambda found: _format_name(found.name),
     "MX": lambda found: f"{found.preference} {_format_name(found.name)}",
+    "NS": lambda found: _format_name(found.name),
     "PTR": lambda found: _format_name(found.name),
     "SRV": lambda found: f"{found.priority} {found.weight} {found.port} {_format_name(found.target)}",
     # The strings of a record are joined without spaces (RFC 7208 3.3, RFC 6376 3.6.2.2).

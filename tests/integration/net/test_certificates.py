@@ -5,6 +5,7 @@ import time
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 from cryptography import x509
 from twisted.internet import reactor
@@ -53,6 +54,7 @@ class CertificatesTests(unittest.TestCase):
         self.clock: Any = OffsetClock()
         self.store, self.objects = BlockingStore(self.clock), MemoryObjects(self.clock)
         self.vault = PrivateKeyVault(self.objects, self.store.accounts)
+        self.can_retry = mock.AsyncMock(return_value=False)
 
     def node(
         self, name: str = "one", *, call: float = 20.0, waiting: tuple[str, ...] = (), **more: Any
@@ -73,6 +75,7 @@ class CertificatesTests(unittest.TestCase):
             reactor=reactor,
             timeouts=AuthorityTimeouts(call_timeout=call, work_timeout=60.0, poll_interval=0.01),
             can_begin=can_begin,
+            can_retry=self.can_retry,
         )
 
     async def row(self) -> CertificateRow:
@@ -97,6 +100,24 @@ class CertificatesTests(unittest.TestCase):
         await self.node().order_due_certificates()
         self.assertFalse(await self.node("two").order_due_certificates())
         self.assertEqual(self.authority.given, [NAME])
+
+    async def test_new_dns_record_ends_the_pause_after_a_refusal(self) -> None:
+        refusal = problem("dns", "no such name", 400)
+        self.authority.fault = lambda path: refusal if path == "/newOrder" else None
+        await self.node().order_due_certificates()
+        self.authority.fault = lambda _: None
+        self.assertFalse(await self.node().order_due_certificates())
+        self.can_retry.return_value = True
+        for _ in range(2):
+            await self.node().order_due_certificates()
+        self.assertEqual(self.authority.given, [NAME])
+
+    async def test_new_dns_record_does_not_end_a_pause_that_the_authority_demands(self) -> None:
+        limited = problem("rateLimited", "too many failures", 429, Retry_After="600")
+        self.authority.fault = lambda path: limited if path == "/newOrder" else None
+        self.can_retry.return_value = True
+        await self.node().order_due_certificates()
+        self.assertFalse(await self.node().order_due_certificates())
 
     async def test_host_missing_in_dns_does_not_block_certificate_orders_for_other_hosts(self) -> None:
         self.assertTrue(await self.node(waiting=("autoconfig.example.org",)).order_due_certificates())

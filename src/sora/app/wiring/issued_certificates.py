@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from sora.jobs.worker import BackgroundWorker
     from sora.net.dns_client import DnsQuery
 
-DNS_INTERVAL: Final = 300.0
+DNS_INTERVAL: Final = 240.0
 """Seconds between two checks whether the DNS has a host."""
 
 
@@ -50,12 +50,13 @@ def make_certificate_jobs(services: "ServerServices", configuration: Configurati
     if section is None:
         return []
     # The ACME library takes as long to import as everything else, and many servers do not need it.
+    from sora.certificates.address_watch import AddressWatch
     from sora.certificates.certificate_directory import CertificateDirectory
     from sora.certificates.orders import CertificateOrderer
     from sora.certificates.proofs import DnsCommandProof, DomainProof, SharedChallengeAnswers
     from sora.certificates.vault import PrivateKeyVault
     from sora.jobs.certificates import CertificateMirror, CertificateOrders
-    from sora.net.dns_client import DnsClient
+    from sora.net.dns_client import DNS_PORT, DnsClient
     from sora.recovery.states import Activity
 
     certificates = storage.store.certificates
@@ -69,6 +70,8 @@ def make_certificate_jobs(services: "ServerServices", configuration: Configurati
         ),
         clock=reactor,
     )
+    query_dns = DnsClient(reactor)
+    watch = AddressWatch(query_dns, lambda address: DnsClient(reactor, (address, DNS_PORT)), reactor)
     orders = CertificateOrderer(
         certificates,
         storage.store.leases,
@@ -78,7 +81,8 @@ def make_certificate_jobs(services: "ServerServices", configuration: Configurati
         section=section,
         holder=services.hostname,
         reactor=reactor,
-        can_begin=HostReadiness(section, DnsClient(reactor), reactor).can_begin if section.autoconfig_names else None,
+        can_begin=HostReadiness(section, query_dns, reactor).can_begin if section.autoconfig_names else None,
+        can_retry=None if section.challenge == DNS else watch.has_new_addresses,
     )
     ordering = CertificateOrders(orders, clock=reactor, on_change=mirror.wake)
     ordering.may_run = None if storage.gate is None else partial(storage.gate.allows, Activity.CONTACT_OTHERS)
@@ -108,13 +112,14 @@ class HostReadiness:
         addresses = await self._find_addresses(name)
         return bool(addresses and addresses & await self._find_addresses(self._section.names[0]))
 
-    async def _find_addresses(self, name: str) -> set[str]:
+    async def _find_addresses(self, name: str) -> frozenset[str]:
+        from sora.certificates.address_watch import find_addresses
         from sora.net.dns_client import DnsUnavailable
 
         try:
-            return {address for type in ("A", "AAAA") for address in await self._query_dns(name, type)}
+            return await find_addresses(self._query_dns, name)
         except DnsUnavailable:
-            return set()
+            return frozenset()
 
 
 def _make_authority(section: LetsEncryptSection) -> "AcmeAuthority":
