@@ -162,10 +162,11 @@ class QuickstartPlan:
     def apply_changes(self) -> Iterator[str]:
         """Make the changes; yields the paths of the copies of replaced files."""
         copy_paths = []
-        if self.packages:
+        # `set_up_resolver` installs Unbound, and can do without it.
+        if packages := [name for name in self.packages if name != filter_resolver.PACKAGE]:
             # Rspamd starts as soon as it is installed. Its first start takes long, so it must not need another one.
             copy_paths += [file.write_file() for file in self.files if spam_filter.is_setting(file.path)]
-            host.install_packages(self.packages)
+            host.install_packages(packages)
         if not host.has_account():
             host.make_account(self.site.state)
         if not host.has_systemd():
