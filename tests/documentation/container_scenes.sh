@@ -164,6 +164,7 @@ set_up_machines() {
     start_internet
     set_up_web_servers
     install -D -m 644 -t /srv/clone/etc/host "$CHECKOUT/etc/host/web-server.yaml"
+    install -t /srv/clone/etc/host "$CHECKOUT/etc/host/copy-backups"
     install -D -m 644 -t /srv/clone/etc "$CHECKOUT"/etc/compose.{yaml,toml}
     cp "$CHECKOUT/compose.yaml" /srv/clone
     cat > /srv/clone/compose.override.yaml <<END

@@ -33,11 +33,13 @@ NEEDED_PROGRAMS: Final = (
     "dnsmasq",
     "pebble",
     "smtp-sink",
+    "rsync",
     "nginx",
     "caddy",
 )
 PACKAGES: Final = (
     "debootstrap podman runc netavark aardvark-dns iptables catatonit python3-dkim dnsmasq-base pebble postfix curl"
+    " rsync"
     " nginx caddy"
 )
 

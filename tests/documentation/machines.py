@@ -32,7 +32,7 @@ ADDRESSES: Final = {
 }
 """The office has the object store, and the bridge that connects the others."""
 PAGES: Final = (
-    *("install-with-pip", "exim", "calendars-and-contacts", "back-up", "upgrade", "certificates", "mail-in-spam"),
+    *("install-with-pip", "exim", "calendars-and-contacts", "back-up", "upgrade", "certificates"),
     *("move-host", "restore-host", "full-disk", "small-firm", "tokens", "object-store", "high-availability"),
 )
 """Each guide finds the machines as the earlier ones have left them."""

@@ -91,6 +91,7 @@ NEEDS: Final = {
         python_packages="python-ldap",
     ),
     "root": Need(is_met=lambda: os.geteuid() == 0),
+    "rsync": Need("rsync", ("rsync",)),
     "sieve-test": Need("dovecot-sieve", ("sieve-test",)),
     "system PostgreSQL": Need("postgresql", is_met=lambda: glob.glob("/usr/lib/postgresql/*/bin/postgres")),
     "unbound": Need("unbound", ("unbound",)),

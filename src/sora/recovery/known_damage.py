@@ -27,6 +27,12 @@ async def record_damage(store: MailStore, bodies: Collection[int]) -> None:
             await store.stuck_items.delay(VERIFYING_JOB, items, text, shown=_SHOWN_SECONDS)
 
 
+async def list_damaged_bodies(store: MailStore) -> frozenset[int]:
+    """Return the bodies that are recorded as damaged or missing."""
+    items = await store.stuck_items.list_items(VERIFYING_JOB)
+    return frozenset(int(item.removeprefix(BODY_ITEM)) for item in items if item.startswith(BODY_ITEM))
+
+
 class DamageRecorder:
     """Records what the readers of one process find, with one statement at a time."""
 

@@ -78,13 +78,14 @@ class MemoryBackupCase(unittest.SynchronousTestCase):
         self.wait(self.objects.put(pack, data))
         return pack
 
-    def back_up(self, day: float, **options: Any) -> BackupOutcome:
+    def back_up(self, day: float, damaged_bodies: frozenset[int] = frozenset(), **options: Any) -> BackupOutcome:
         self.facts = attrs.evolve(self.facts, now=FIRST + timedelta(days=day))
         source = BackupSource(
             database=DatabaseSettings(),
             objects=self.objects,
             sealing_keys=self.sealing_keys,
             missing_files=self.missing_files,
+            damaged_bodies=damaged_bodies,
         )
         return self.wait(BackupRun(source, self.repository, self.reactor, lambda *_: None, **options).run())
 

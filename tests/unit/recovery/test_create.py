@@ -12,7 +12,7 @@ from twisted.internet.task import Clock
 from sora import aio
 from sora.certificates.vault import VAULT_PREFIX, make_vault_ring
 from sora.core.errors import ObjectStoreUnavailable, StorageFull
-from sora.recovery.backup.copying import SEALED, UNAVAILABLE, ObjectCopier
+from sora.recovery.backup.copying import SEALED, UNAVAILABLE, ObjectCopier, list_lost_bodies
 from sora.recovery.backup.create import BackupOutcome, run_alone
 from sora.recovery.backup.inventory import NeededContent, NeededObject
 from sora.recovery.backup.repository import BackupRepository
@@ -59,6 +59,25 @@ class CreateTests(MemoryBackupCase):
         outcome = self.back_up(1, keep=1.0)
         self.assertEqual({damage.content.key for damage in outcome.lost}, {missing, altered})
         self.assertEqual((outcome.backup.lost, self.list_days()), (2, [0, 1]))
+
+    def lose_bodies(self, day: int, count: int = 1) -> frozenset[int]:
+        """Lose new bodies, and return them as the backup of a day has found them."""
+        self.wait(self.objects.delete([self.add_body(b"lost %d" % number) for number in range(count)]))
+        return frozenset(list_lost_bodies(self.back_up(day).lost))
+
+    def test_known_loss_lets_backups_expire_except_the_last_complete_one(self) -> None:
+        self.back_up(0)
+        outcome = self.back_up(2, self.lose_bodies(1), keep=1.0)
+        self.assertEqual((outcome.lost, len(outcome.lost_before), outcome.backup.lost), ([], 1, 1))
+        self.assertEqual(self.list_days(), [0, 2])
+
+    def test_known_loss_lets_backups_expire_in_a_new_place_but_a_further_loss_does_not(self) -> None:
+        self.back_up(1, known := self.lose_bodies(0), keep=1.0)
+        self.wait(self.objects.delete([self.add_body(b"other")]))
+        self.assertEqual((count_problems(self.back_up(2, known, keep=1.0)), self.list_days()), ((1, 0), [1, 2]))
+
+    def test_backup_without_most_of_the_mail_fails_although_the_loss_is_known(self) -> None:
+        self.assertEqual(count_problems(self.back_up(1, self.lose_bodies(0, 11))), (11, 0))
 
     def test_body_deleted_during_a_backup_is_not_reported_as_lost(self) -> None:
         key = self.add_body(b"mail")

@@ -64,8 +64,8 @@ def backup(invocation: Invocation, /, *, place: str | None, keep: float | None, 
 
     The first backup copies everything. Each further one in the same place stores only what is new, and is complete
     nevertheless. With backup.key, the configuration and its keys are included. The exit code is 1 if anything is
-    missing in the backup or on the server; no older backup expires then. Between the backups in backup.place, the
-    server copies its changes there.
+    missing in the backup or on the server; no older backup expires then. A body whose loss was known is only named.
+    Between the backups in backup.place, the server copies its changes there.
     """
     invocation.require_mail_store()
     progress = TerminalProgress("backup")
@@ -118,12 +118,12 @@ async def _make_backup(
     from sora.admin.backup.host_files import collect_host_files
     from sora.app.wiring.backups import BUCKET_SCHEME
     from sora.app.wiring.storage import open_for_administration
-    from sora.recovery.backup.copying import DAMAGED, MISSING
+    from sora.recovery.backup.copying import list_lost_bodies
     from sora.recovery.backup.create import VERIFY_DAYS, BackupRun, BackupSource, run_alone
     from sora.recovery.database import pin_primary, read_history
     from sora.recovery.errors import BackupFailed
     from sora.recovery.journal.signs import WriterSigns
-    from sora.recovery.known_damage import record_damage
+    from sora.recovery.known_damage import list_damaged_bodies, record_damage
     from sora.recovery.restore.from_backup import report_damages
     from sora.storage.interfaces.backups import BackupRecord
     from sora.storage.interfaces.objects import BucketFull
@@ -157,6 +157,7 @@ async def _make_backup(
         missing_files=tuple(files.problems) if files is not None else (),
         is_followed=is_followed,
         signs=WriterSigns(storage.store.journal, repository.objects, "place") if is_followed else None,
+        damaged_bodies=await list_damaged_bodies(storage.store),
     )
     verify_days = section.verify_days or (VERIFY_DAYS if location.startswith(BUCKET_SCHEME) else None)
     run = BackupRun(source, repository, reactor, progress.show_step, keep=keep, verify_days=verify_days)
@@ -172,8 +173,8 @@ async def _make_backup(
                 f"no space is left in {location}: enlarge it, or delete backups with a shorter --keep"
             ) from None
     new_backup = outcome.backup
-    damages = [one.content for one in (*outcome.lost, *outcome.only_in_backup) if one.kind in (DAMAGED, MISSING)]
-    await record_damage(storage.store, [content.body for content in damages if content.body is not None])
+    await record_damage(storage.store, list_lost_bodies([*outcome.lost, *outcome.lost_before, *outcome.only_in_backup]))
+    lost_before, _ = await report_damages(outcome.lost_before, database, reactor)
     lost, unavailable = await report_damages(outcome.lost, database, reactor)
     missing = [*lost, *unavailable, *(files.problems if files else [])]
     lost_on_server, unavailable_on_server = await report_damages(outcome.only_in_backup, database, reactor)
@@ -187,6 +188,7 @@ async def _make_backup(
         "octets_written": repository.written,
         "backups_deleted": outcome.deleted,
         "missing": missing,
+        "lost_before": lost_before,
         "missing_on_server": lost_on_server + unavailable_on_server,
         "warnings": warnings + outcome.warnings + (files.warnings if files else []),
     }
@@ -197,6 +199,8 @@ def _print_backup(made: dict[str, Any]) -> None:
         print_note(f"not in the backup: {line}")
     for line in made["missing_on_server"]:
         print_note(f"only in the backup: {line}")
+    for line in made["lost_before"]:
+        print_note(f"lost before: {line}")
     sizes = f"{format_octets(made['octets'])}; {format_octets(made['octets_written'])} were written, with spare copies"
     if made["missing"]:
         print_text(f"backup {made['backup']} is incomplete, and lacks {len(made['missing']):,} items: {sizes}")
@@ -204,6 +208,8 @@ def _print_backup(made: dict[str, Any]) -> None:
         count = len(made["missing_on_server"])
         print_text(f"backup {made['backup']} has {count:,} bodies that the server cannot read: mount their disk, or")
         print_text("copy them back with `sora-admin restore --bodies`")
+    elif made["lost_before"]:
+        print_text(f"backup {made['backup']} has everything except what was lost before: {sizes}")
     else:
         print_text(f"backup {made['backup']} is complete: {sizes}")
     if made["backups_deleted"]:

@@ -4,7 +4,7 @@ Content that is right is never replaced. And unavailable is never damaged: only 
 store denies having, is lost.
 """
 
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import Final
 
 import attrs
@@ -40,6 +40,11 @@ class ContentDamage:
     def __str__(self) -> str:
         label = self.content.key if self.content.body is None else f"body {self.content.body} ({self.content.key})"
         return f"{self.kind}: {label}: {self.reason}"
+
+
+def list_lost_bodies(damages: Iterable[ContentDamage]) -> list[int]:
+    """Return the bodies that are missing or damaged, without those that only lack a key or cannot be read now."""
+    return [one.content.body for one in damages if one.kind in (DAMAGED, MISSING) and one.content.body is not None]
 
 
 @attrs.frozen

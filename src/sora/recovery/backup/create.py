@@ -25,6 +25,7 @@ from sora.recovery.backup.copying import (
     ListedObject,
     ObjectCopier,
     compare_listings,
+    list_lost_bodies,
 )
 from sora.recovery.backup.database_dump import DumpReader
 from sora.recovery.backup.expiry import BackupExpiry, ExpiryRun
@@ -51,6 +52,7 @@ _VERIFIED_OCTETS: Final = 2**30
 _DAY: Final = 86_400.0
 _CHUNK_OCTETS_AT_ONCE: Final = 2_097_152
 _ATTEMPTS: Final = 3
+_FEW_OBJECTS: Final = 10
 _LEASE_SECONDS: Final = 60.0
 
 
@@ -70,6 +72,8 @@ class BackupSource:
     """Whether the server copies its journal to the place."""
     signs: WriterSigns | None = None
     """Its signs of life there, if it does."""
+    damaged_bodies: frozenset[int] = frozenset()
+    """Bodies that the health already shows as damaged or missing."""
 
 
 @attrs.define
@@ -78,9 +82,11 @@ class BackupOutcome:
 
     backup: Backup
     lost: list[ContentDamage]
-    """Bodies that the backup lacks."""
+    """Bodies that the backup lacks, except `lost_before`."""
     only_in_backup: list[ContentDamage]
     """Bodies that are missing or damaged on the server, and that the backup has from an earlier run."""
+    lost_before: list[ContentDamage] = attrs.Factory(list)
+    """Bodies whose loss was known. No backup can have them, so they do not make this one fail."""
     deleted: int = 0
     """The number of older backups that were deleted."""
     warnings: list[str] = attrs.Factory(list)
@@ -238,7 +244,13 @@ class BackupRun:
             for one in listing.backups
             if one.moment > backup.moment
         ]
-        return BackupOutcome(backup, losses, only_in_backup, warnings=warnings)
+        known = self._source.damaged_bodies.intersection(list_lost_bodies(losses))
+        if len(self._uncopied) > max(_FEW_OBJECTS, backup.objects // 2):
+            # A backup without most of the mail, as from an unmounted disk, never counts.
+            known = frozenset()
+        new_losses = [damage for damage in losses if damage.content.body not in known]
+        lost_before = [damage for damage in losses if damage.content.body in known]
+        return BackupOutcome(backup, new_losses, only_in_backup, lost_before, warnings=warnings)
 
     async def _begin_backup(self, listing: BackupListing, doubts: set[str]) -> Backup:
         """Return a backup of this moment without contents, and choose the files that are verified."""

@@ -92,7 +92,9 @@ class ExpiryRun:
                 protected.add(backup.name)
                 break
         else:
-            protected = {backup.name for backup in listing.backups}
+            # A backup that was `made` lacks only what was known to be lost.
+            if made is None:
+                protected = {backup.name for backup in listing.backups}
         retained = [backup for backup in listing.backups if backup.moment >= first or backup.name in protected]
         damaged = [backup for backup in listing.unreadable if not backup.has_other_key]
         old = {backup.name for backup in listing.backups} - {backup.name for backup in retained}

@@ -16,7 +16,14 @@ import psycopg2
 from sora import aio
 from sora.core.errors import SoraError
 from sora.recovery import database
-from sora.recovery.backup.copying import MISSING, UNAVAILABLE, ContentDamage, ListedObject, compare_listings
+from sora.recovery.backup.copying import (
+    MISSING,
+    UNAVAILABLE,
+    ContentDamage,
+    ListedObject,
+    compare_listings,
+    list_lost_bodies,
+)
 from sora.recovery.backup.inventory import ObjectInventory, read_present_objects
 from sora.recovery.backup.ownership import identify_store
 from sora.recovery.database import pin_primary
@@ -26,6 +33,7 @@ from sora.recovery.journal.comparison import JournalMissing
 from sora.recovery.journal.fence import JournalFence
 from sora.recovery.journal.listing import JournalListing, list_journal
 from sora.recovery.journal.signs import mark_writer_stopped
+from sora.recovery.known_damage import record_damage
 from sora.recovery.restore.database_load import LoadPurpose
 from sora.recovery.restore.from_backup import (
     BackupRestoreResult,
@@ -238,6 +246,7 @@ class DatabaseRestore:
                 merged = BackupRestoreResult([], [])
             else:
                 merged = await self._take_over(store, step, options or RebuildOptions(folder="Recovered"))
+                await record_damage(store, list_lost_bodies(damages))
             is_unread = unread_count > 0 or any(damage.kind == UNAVAILABLE for damage in damages)
             is_verifying = is_unread and options is None and not is_rehearsal
             await store.journal.record_unverified(FIRST_OBJECTS if is_verifying else None)

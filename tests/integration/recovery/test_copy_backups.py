@@ -1,0 +1,60 @@
+"""The script that copies the backups of a running host."""
+
+import subprocess
+from pathlib import Path
+
+from twisted.trial import unittest
+
+from tests.support.host_guard import CHECKOUT
+from tests.support.long import long_test
+from tests.support.needs import require
+
+# After each pass, a message arrives: first its body, then its segment.
+WITH_ARRIVING_MAIL = """
+rsync() {
+    command rsync "$@" || return
+    touch place/objects/objects+/{bodies+,journal+}/"$(ls place/objects/objects+/bodies+ | wc -l)"
+}
+. "$0" copy place
+"""
+
+
+@long_test
+class CopyBackupsTests(unittest.SynchronousTestCase):
+    def setUp(self) -> None:
+        require("rsync")
+        self.folder = Path(self.mktemp()).absolute()
+        self.place, self.copy = self.folder / "place/objects", self.folder / "copy/objects"
+        for name in ("format", "backups+/old", "chunks+/old", "objects+/bodies+/0", "objects+/journal+/0"):
+            (self.place / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.place / name).write_text("one")
+        self.assertEqual(self.copy_backups(), (0, ""))
+
+    def copy_backups(self) -> tuple[int, str]:
+        command = ["bash", "-c", WITH_ARRIVING_MAIL, str(CHECKOUT / "etc/host/copy-backups")]
+        done = subprocess.run(command, cwd=self.folder, capture_output=True, text=True, check=False)
+        return done.returncode, done.stderr
+
+    def list_copied(self, folder: str) -> set[str]:
+        return {path.name for path in (self.copy / folder).iterdir()}
+
+    def test_each_copied_segment_has_its_body(self) -> None:
+        self.assertLess({"0"}, self.list_copied("objects+/journal+"))
+        self.assertLess(self.list_copied("objects+/journal+"), self.list_copied("objects+/bodies+"))
+
+    def test_second_copy_transfers_only_new_files_and_deletes_only_expired_ones(self) -> None:
+        body, other = self.copy / "objects+/bodies+/0", self.copy.with_name("notes")
+        other.hardlink_to(body)
+        for folder in ("backups+", "chunks+"):
+            (self.place / folder / "old").rename(self.place / folder / "new")
+        self.assertEqual(self.copy_backups(), (0, ""))
+        self.assertEqual((self.list_copied("backups+"), self.list_copied("chunks+")), ({"new"}, {"new"}))
+        self.assertTrue(body.samefile(other))
+
+    def test_neither_an_empty_place_nor_a_new_host_replaces_the_copy(self) -> None:
+        (self.place / "backups+/old").unlink()
+        self.assertIn("has no backup", self.copy_backups()[1])
+        (self.place / "backups+/new").touch()
+        (self.place / "format").write_text("two")
+        self.assertIn("another key", self.copy_backups()[1])
+        self.assertEqual(self.list_copied("backups+"), {"old"})
