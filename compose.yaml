@@ -27,14 +27,15 @@ services:
     stop_grace_period: 2m
     # The default is 64 MB, too little for large queries.
     shm_size: 256mb
-    # Only IPv4: Docker passes IPv6 on through a proxy, which hides the addresses of clients.
+    # Give the host no AAAA record: Docker passes IPv6 on through a proxy, which hides the addresses of clients.
+    # "0.0.0.0:25:25" would prevent that, but Podman 4.3 then passes on no connection at all.
     ports:
-      - "0.0.0.0:25:25"
-      - "0.0.0.0:465:465"
-      - "0.0.0.0:587:587"
-      - "0.0.0.0:993:993"
-      - "0.0.0.0:4190:4190"
-      - "${SORA_ADMIN_ADDRESS:-0.0.0.0:8443}:8443"
+      - "25:25"
+      - "465:465"
+      - "587:587"
+      - "993:993"
+      - "4190:4190"
+      - "${SORA_ADMIN_ADDRESS:-8443}:8443"
       - "127.0.0.1:11334:11334"
     logging:
       driver: json-file

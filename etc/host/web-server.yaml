@@ -2,8 +2,8 @@
 services:
   web-server-none:
     ports:
-      - "0.0.0.0:80:80"
-      - "0.0.0.0:443:443"
+      - "80:80"
+      - "443:443"
 
   # Clients of port 8444 may name any address as their own, so never open it to other machines.
   web-server-machine:

@@ -96,7 +96,7 @@ async def _check_host(
     for address in addresses:
         own_addresses = [str(candidate) for candidate in own if candidate.version == address.version]
         if address.version == 6 and not own_addresses and service.host.is_compose_host():
-            text = f"{name} leads to {address}, but this container takes mail only by IPv4"
+            text = f"{name} leads to {address}, but the engine may drop IPv6 clients, or hide their addresses"
             findings.append(make_warning(text, f"remove the AAAA record of {name}"))
         elif own_addresses and str(address) not in own_addresses:
             text = f"{name} leads to {address}, which is not this host: it has {', '.join(own_addresses)}"

@@ -471,7 +471,7 @@ class DnsTests(DoctorTestCase):
     def test_doctor_warns_of_an_aaaa_record_of_the_compose_host(self) -> None:
         self.host.is_contained = True
         self.records[HOST, "AAAA"] = ["2001:db8::25"]
-        self.assert_next_step("remove the AAAA record", about="only by IPv4", severity=WARNING)
+        self.assert_next_step("remove the AAAA record", about="IPv6 clients", severity=WARNING)
 
     def test_doctor_continues_its_checks_after_a_failed_dns_lookup(self) -> None:
         del self.records["_imaps._tcp.example.org", "SRV"]
