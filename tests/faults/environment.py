@@ -8,7 +8,7 @@ import signal
 import subprocess
 import tempfile
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from enum import Enum
 from functools import partial
 from pathlib import Path
@@ -246,18 +246,21 @@ class ServerEnvironment:
         variables = environment(self.directory) | ({"PYTHONPATH": python_path} if python_path else {})
         return variables | self._clock_variables
 
-    def limit_memory(self, octets: int) -> None:
-        """Limit the address space of each process to its present size and so many octets more."""
+    @contextlib.contextmanager
+    def limit_memory(self, limit: int, octets: int) -> Iterator[None]:
+        """Set RLIMIT_AS or RLIMIT_DATA of each process to its present size and so many octets more."""
+        field = {resource.RLIMIT_AS: 0, resource.RLIMIT_DATA: 5}[limit]
         for pid in self.list_processes():
-            size = int(Path(f"/proc/{pid}/statm").read_text().split()[0]) * resource.getpagesize()
-            _, hard = resource.prlimit(pid, resource.RLIMIT_AS)
-            resource.prlimit(pid, resource.RLIMIT_AS, (size + octets, hard))
-
-    def unlimit_memory(self) -> None:
-        """Remove the limits of `limit_memory`."""
-        for pid in self.list_processes():
-            _, hard = resource.prlimit(pid, resource.RLIMIT_AS)
-            resource.prlimit(pid, resource.RLIMIT_AS, (hard, hard))
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                size = int(Path(f"/proc/{pid}/statm").read_text().split()[field]) * resource.getpagesize()
+                resource.prlimit(pid, limit, (size + octets, resource.prlimit(pid, limit)[1]))
+        try:
+            yield
+        finally:
+            for pid in self.list_processes():
+                with contextlib.suppress(ProcessLookupError):
+                    _, hard = resource.prlimit(pid, limit)
+                    resource.prlimit(pid, limit, (hard, hard))
 
     def list_processes(self) -> list[int]:
         """Return the server's processes, the first one first, without those of PostgreSQL."""

@@ -7,6 +7,7 @@ These start whole servers and take their time: `make faults` runs them.
 
 import contextlib
 import os
+import resource
 import shutil
 import subprocess
 import tempfile
@@ -149,33 +150,35 @@ class NoMemoryTests(unittest.TestCase):
         await run.start()
         run.load.start()
         await aio.sleep(reactor, 1.0)  # type: ignore[arg-type]
-        refused = 0
+        # Only this shortage is certain: glibc has reserved 64 MB of address space for the heap of each thread.
+        with run.environment.limit_memory(resource.RLIMIT_DATA, 38 << 20):
+            is_stored = await self.append_large_message(run, 47 << 20)
         for spare, size in MEMORY_SHORTAGES:
-            run.environment.limit_memory(spare)
-            refused += sum(await aio.gather([aio.start(self.append_large_message(run, size)) for _ in range(4)]))
-            run.environment.unlimit_memory()
+            with run.environment.limit_memory(resource.RLIMIT_AS, spare):
+                await aio.gather([aio.start(self.append_large_message(run, size)) for _ in range(4)])
             await aio.sleep(reactor, 0.5)  # type: ignore[arg-type]
-        self.assertGreater(refused, 0)
         await run.load.stop()
+        self.assertFalse(is_stored)
         await run.wait_for_acknowledgement()
         await run.check_accounts()
         await run.check_everything()
         self.assertEqual([f"{problem.kind}: {problem.text}" for problem in run.problems], [])
 
-    async def append_large_message(self, run: KillRun, size: int) -> int:
-        """Append a message of `size` octets to Junk; return 1 if it was refused, else 0."""
+    async def append_large_message(self, run: KillRun, size: int) -> bool:
+        """Append a message of `size` octets to Junk; return whether it was acknowledged."""
         try:
             session = await clients.open_imap(reactor, run.environment.imap_port, USERS[0], PASSWORD)
         except NoAnswer:
-            return 1
+            return False
         try:
             answer = await session.command("APPEND Junk", b"Subject: bulky\r\n\r\n" + b"x" * size)
         except NoAnswer:
-            return 1
+            return False
         finally:
             session.close()
         self.assertIn(answer.status, ("OK", "NO"))
-        return 0 if answer.ok else 1
+        self.assertNotIn(b"TOOBIG", answer.text)
+        return answer.ok
 
 
 @long_test
