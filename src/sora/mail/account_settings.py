@@ -105,17 +105,8 @@ async def read_settings(store: MailStore, row: AccountRow) -> AccountSettings:
     )
 
 
-def encode_settings(settings: AccountSettings) -> dict[str, Any]:
-    """Return settings as a JSON value."""
-    return attrs.asdict(
-        settings,
-        filter=lambda field, _: bool(field.eq),
-        value_serializer=lambda _, __, member: member.isoformat() if isinstance(member, datetime) else member,
-    )
-
-
 def decode_settings(values: Mapping[str, Any]) -> AccountSettings:
-    """Return the settings for a result of `encode_settings`. Raises `ValueError`, `TypeError` and `KeyError`."""
+    """Return the settings from the JSON of an earlier release. Raises `ValueError`, `TypeError` and `KeyError`."""
     forward, vacation = values.get("forward"), values.get("vacation")
     if forward is not None:
         forward = make_known(
