@@ -69,7 +69,8 @@ SELECT extract(epoch FROM now())::float8, (SELECT max(version) FROM schema_versi
   FROM (SELECT) AS one LEFT JOIN journal_position ON true
 """
 _DESCRIBE_NOTES: Final = f"""
-SELECT ARRAY(SELECT DISTINCT {TRANSACTION_NAME} FROM journal_notes WHERE noted_at IS NOT NULL ORDER BY 1 LIMIT %s),
+SELECT ARRAY(SELECT {TRANSACTION_NAME} FROM journal_notes WHERE noted_at IS NOT NULL
+              GROUP BY noted_at ORDER BY 1 LIMIT %s),
        ARRAY(SELECT relation FROM journal_notes GROUP BY 1 HAVING count(noted_at) = 0)
 """
 _ADD_ATTEMPT: Final = """

@@ -155,12 +155,13 @@ class RecordedTable:
 
     def select_noted_keys(self, condition: str = "true") -> str:
         """Return the query for the distinct keys in the notes `n` that meet a condition."""
+        noted = f"n.relation = '{self.name}' AND {condition}"
         if self._has_integer_key:
-            keys = f"unnest({', '.join(f'n.{name}' for name in self.key_names)}) AS k ({', '.join(self.key_names)})"
-        else:
-            typed = (f"{name} {kind}" for name, (_, kind) in zip(self.key_names, self.key, strict=True))
-            keys = f"jsonb_to_recordset(n.others) AS k ({', '.join(typed)})"
-        return f"SELECT DISTINCT k.* FROM journal_notes AS n, {keys} WHERE n.relation = '{self.name}' AND {condition}"
+            # The arrays have the same length. In the FROM clause, each `unnest` would fill a temporary table.
+            keys = ", ".join(f"unnest(n.{name}) AS {name}" for name in self.key_names)
+            return f"SELECT DISTINCT {keys} FROM journal_notes AS n WHERE {noted}"
+        typed = ", ".join(f"{name} {kind}" for name, (_, kind) in zip(self.key_names, self.key, strict=True))
+        return f"SELECT DISTINCT k.* FROM journal_notes AS n, jsonb_to_recordset(n.others) AS k ({typed}) WHERE {noted}"
 
     def insert_note(self, sources: Iterable[str], noted_at: str = "now()") -> str:
         """Return the statement that notes the keys of all rows in some tables, if there are any."""
