@@ -31,20 +31,24 @@ BATCH_MAX: Final = 64
 BULK_MIN: Final = 100
 """Messages from which on a request is sent alone and at once, so that it does not delay small ones."""
 
+_CHANGE_ONE: Final = SqlStatement(
+    "SELECT * FROM change_single_flags(%(mailbox)s, %(uid)s, %(keep_mask)s, %(added)s, %(wait)s)"
+)
 # Changes the system flags of one message in each of some mailboxes, and the counters of these mailboxes.
-# * The new flags are `flags & {keep_mask} | {added}`. Bit 1 is \Seen and bit 8 is \Deleted.
+# * The new flags are `flags & keep_mask | added`. Bit 1 is \Seen and bit 8 is \Deleted.
 # * Locking reads the newest version of each row, and the updates find the rows by their keys.
 # * `+ 0` keeps the planner from going from the mailbox's row to its messages, where it would read all of them.
-# * Two kinds of messages are skipped: those whose keywords would be replaced too (`{keep_mask}` is 0), and those in
+# * Two kinds of messages are skipped: those whose keywords would be replaced too (`keep_mask` is 0), and those in
 #   mailboxes that have not entered the epoch.
-_CHANGE_TEMPLATE: Final = """
+_CHANGE_ONE_EACH: Final = SqlStatement(f"""
 WITH flagged AS MATERIALIZED (
     SELECT b.id, b.highest_modseq, b.changed_modseq, b.messages, m.uid, m.size, m.modseq, m.keywords,
-           m.flags AS old_flags, (m.flags & {keep_mask} | {added})::smallint AS new_flags
-      FROM {requests}
+           m.flags AS old_flags,
+           (m.flags & (%(keep_mask)s::integer[])[request.n] | (%(added)s::integer[])[request.n])::smallint AS new_flags
+      FROM unnest((SELECT %(mailbox)s::bigint[])) WITH ORDINALITY AS request (mailbox, n)
       JOIN mailboxes AS b ON b.id = request.mailbox + 0
-      JOIN messages AS m ON m.mailbox_id = request.mailbox AND m.uid = {uid}
-     WHERE (m.keywords IS NULL OR {keep_mask} <> 0) AND {is_in_epoch}
+      JOIN messages AS m ON m.mailbox_id = request.mailbox AND m.uid = (%(uid)s::bigint[])[request.n]
+     WHERE (m.keywords IS NULL OR (%(keep_mask)s::integer[])[request.n] <> 0) AND {IS_IN_EPOCH}
      ORDER BY b.id FOR NO KEY UPDATE OF b, m
 ), updated_messages AS (
     UPDATE messages AS m SET flags = f.new_flags, modseq = f.highest_modseq + 1
@@ -58,32 +62,12 @@ WITH flagged AS MATERIALIZED (
     RETURNING record_flag_change(f.id, f.messages, f.changed_modseq, f.highest_modseq + 1,
                                  int8multirange(int8range(f.uid, f.uid + 1)))
 )
-SELECT id, highest_modseq, uid, modseq, keywords, new_flags, new_flags <> old_flags,
+SELECT id, uid, highest_modseq, modseq, keywords, new_flags, new_flags <> old_flags,
        CASE WHEN NOT %(wait)s THEN set_config('synchronous_commit', 'off', true) END,
-       {notify_other_nodes}
+       (SELECT send_notice(string_agg(id || ':' || highest_modseq + 1, ',')) FROM flagged
+         WHERE new_flags <> old_flags HAVING count(*) > 0)
   FROM flagged
-"""
-_CHANGE_ONE: Final = SqlStatement(
-    _CHANGE_TEMPLATE.format(
-        is_in_epoch=IS_IN_EPOCH,
-        requests="(VALUES (%(mailbox)s::bigint)) AS request (mailbox)",
-        uid="%(uid)s::bigint",
-        keep_mask="%(keep_mask)s::integer",
-        added="%(added)s::integer",
-        notify_other_nodes="CASE WHEN new_flags <> old_flags THEN send_notice(id || ':' || highest_modseq + 1) END",
-    )
-)
-_CHANGE_ONE_EACH: Final = SqlStatement(
-    _CHANGE_TEMPLATE.format(
-        is_in_epoch=IS_IN_EPOCH,
-        requests="unnest((SELECT %(mailbox)s::bigint[])) WITH ORDINALITY AS request (mailbox, n)",
-        uid="(%(uid)s::bigint[])[request.n]",
-        keep_mask="(%(keep_mask)s::integer[])[request.n]",
-        added="(%(added)s::integer[])[request.n]",
-        notify_other_nodes="""(SELECT send_notice(string_agg(id || ':' || highest_modseq + 1, ',')) FROM flagged
-                               WHERE new_flags <> old_flags HAVING count(*) > 0)""",
-    )
-)
+""")  # noqa: S608  the piece is a constant
 
 FlagCall = tuple[MailboxId, Sequence[FlagChange]]
 
@@ -125,6 +109,8 @@ class FlagChanger(SqlStore):
     async def _store_batch(self, calls: list[FlagCall]) -> list[list[StoredFlags]]:
         if not _has_one_plain_change_per_mailbox(calls):
             return await self._store_all(calls)
+        if len(calls) == 1:
+            return await self._store_one(*calls[0]) or await self._store_all(calls)
         stored = await self._store_one_each(sorted(calls, key=get_mailbox))
         remaining_calls = [call for call in calls if call[0] not in stored]
         if remaining_calls:
@@ -133,15 +119,26 @@ class FlagChanger(SqlStore):
             )
         return [stored[mailbox] for mailbox, _ in calls]
 
+    async def _store_one(self, mailbox: MailboxId, changes: Sequence[FlagChange]) -> list[list[StoredFlags]]:
+        """Change one message. The result is empty if it needs the SQL function `store_flags`."""
+        (change,) = changes
+        uid, wait = change.uids[0], self._policy.flags_wait_for_disk
+        keep_mask, added, _ = _write_effect(change.change, change.flags)
+        parameters = {"mailbox": str(mailbox), "uid": str(uid), "keep_mask": keep_mask, "added": added, "wait": wait}
+        (row,) = await self._database.change(_CHANGE_ONE, parameters, mailboxes=())
+        if row[-1] is None:
+            return []
+        stored = _read_changed_message(uid, *row)
+        self._database.announce_modseq(mailbox, stored.modseq)
+        return [[stored]]
+
     async def _store_one_each(self, calls: list[FlagCall]) -> dict[MailboxId, list[StoredFlags]]:
         """Change one message in each mailbox. The result lacks mailboxes that need the SQL function `store_flags`."""
         rows = [
             (str(mailbox), str(change.uids[0]), *_write_effect(change.change, change.flags))
             for mailbox, (change,) in calls
         ]
-        statement, (mailboxes, uid, keep_mask, added, _) = (
-            (_CHANGE_ONE, rows[0]) if len(rows) == 1 else (_CHANGE_ONE_EACH, map(_write_array, zip(*rows, strict=True)))
-        )
+        mailboxes, uid, keep_mask, added, _ = map(_write_array, zip(*rows, strict=True))
         parameters = {
             "mailbox": mailboxes,
             "uid": uid,
@@ -150,7 +147,7 @@ class FlagChanger(SqlStore):
             "wait": self._policy.flags_wait_for_disk,
         }
         answers = {}
-        for mailbox, *columns, _, _ in await self._database.change(statement, parameters, mailboxes=()):
+        for mailbox, *columns, _, _ in await self._database.change(_CHANGE_ONE_EACH, parameters, mailboxes=()):
             stored = _read_changed_message(*columns)
             answers[mailbox] = [stored]
             self._database.announce_modseq(mailbox, stored.modseq)
@@ -216,9 +213,9 @@ def _is_plain(change: FlagChange) -> bool:
 
 
 def _read_changed_message(
-    highest: int, uid: int, modseq: int, words: list[str] | None, flags: int, changed: bool
+    uid: int, highest: int, modseq: int, words: list[str] | None, flags: int, changed: bool
 ) -> StoredFlags:
-    """Return the result from a row of `_CHANGE_TEMPLATE`, which contains the modseqs from before the change."""
+    """Return the result for one message, given the modseqs from before the change."""
     highest += changed
     columns_ = PackedMessages(
         array("I", (uid,)),

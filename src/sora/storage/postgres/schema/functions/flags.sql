@@ -57,6 +57,50 @@ COMMENT ON FUNCTION find_changed_runs IS
     'Return ascending runs of UIDs, each without its end, that include all messages with a modseq above `since`. '
     'last_change: the mailbox''s `changed_modseq`.';
 
+-- `_CHANGE_ONE_EACH` in mail/flags.py does the same for several mailboxes. Change both together.
+CREATE OR REPLACE FUNCTION change_single_flags(
+    box_id bigint, message_uid bigint, kept integer, added integer, wait boolean,
+    OUT highest bigint, OUT former_modseq bigint, OUT words text[], OUT new_flags integer, OUT is_changed boolean
+) LANGUAGE plpgsql AS $$
+DECLARE
+    message_count integer;
+    previous bigint;
+    fresh bigint;
+    old_flags integer;
+    octets bigint;
+    newly_deleted integer;
+    ignored text;
+BEGIN
+    SELECT highest_modseq, messages, changed_modseq INTO highest, message_count, previous FROM mailboxes
+     WHERE id = box_id AND epoch >= coalesce((SELECT number FROM database_epoch), 0) FOR NO KEY UPDATE;
+    SELECT flags, size, modseq, keywords INTO old_flags, octets, former_modseq, words FROM messages
+     WHERE mailbox_id = box_id AND uid = message_uid;
+    IF NOT wait THEN
+        ignored := set_config('synchronous_commit', 'off', true);
+    END IF;
+    IF highest IS NULL OR (words IS NOT NULL AND kept = 0) THEN
+        RETURN;
+    END IF;
+    new_flags := old_flags & kept | added;
+    is_changed := new_flags <> old_flags;
+    IF is_changed THEN
+        fresh := highest + 1;
+        UPDATE messages SET flags = new_flags, modseq = fresh WHERE mailbox_id = box_id AND uid = message_uid;
+        -- Bit 1 is \Seen and bit 8 is \Deleted.
+        newly_deleted := ((new_flags & 8) - (old_flags & 8)) / 8;
+        UPDATE mailboxes
+           SET highest_modseq = fresh, changed_modseq = fresh, unseen = unseen + (old_flags & 1) - (new_flags & 1),
+               deleted = deleted + newly_deleted, deleted_size = deleted_size + newly_deleted * octets
+         WHERE id = box_id;
+        ignored := record_flag_change(box_id, message_count, previous, fresh,
+                                      int8multirange(int8range(message_uid, message_uid, '[]')));
+        ignored := send_notice(concat(box_id, ':', fresh));
+    END IF;
+END $$;
+COMMENT ON FUNCTION change_single_flags IS
+    'Change the system flags of one message, and return the modseqs from before. is_changed is NULL if the message is '
+    'missing or would lose its keywords, or if the mailbox has not entered the epoch.';
+
 CREATE OR REPLACE FUNCTION change_flags(
     box_id bigint, known text[], fresh bigint, runs bigint[], kept integer, added integer, change text, words text,
     unchanged bigint, keywords_max integer, message_keywords_max integer,
