@@ -102,6 +102,7 @@ def make_text_array(values: Iterable[str | None]) -> BinaryColumn:
 
 
 _IN_BINARY: Final = frozenset((BinaryColumn, bytes))
+_ZERO: Final = array("i", [0])
 
 
 class BinaryStatement(SqlStatement):
@@ -241,21 +242,18 @@ class BinaryConnection(DatabaseConnection):
         return waiter
 
     def _send_prepared(self, name: str, names: Sequence[str], params: Mapping[str, Any]) -> bool:
-        arguments = [params[value] for value in names]
-        values = [
-            value
-            if value is None or type(value) is bytes
-            else value.to_binary()
-            if type(value) is BinaryColumn
-            else str(value).encode()
-            for value in arguments
-        ]
-        formats = array("i", [type(value) in _IN_BINARY for value in arguments])
-        # libpq determines the length of texts itself.
-        lengths = array(
-            "i", [len(value) if value and octets else 0 for value, octets in zip(values, formats, strict=True)]
-        )
-        count = len(values)
+        count = len(names)
+        values = [params[value] for value in names]
+        # Both stay 0 for texts, whose length libpq determines itself.
+        formats, lengths = _ZERO * count, _ZERO * count
+        for index, value in enumerate(values):
+            if value is None:
+                continue
+            if type(value) in _IN_BINARY:
+                octets = values[index] = value if type(value) is bytes else value.to_binary()
+                formats[index], lengths[index] = 1, len(octets)
+            else:
+                values[index] = str(value).encode()
         pointers = (ctypes.c_char_p * count)(*values)
         sent = self.library.PQsendQueryPrepared(
             *(self._connection.pgconn_ptr, name.encode(), count, pointers),
