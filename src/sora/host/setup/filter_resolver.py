@@ -28,6 +28,9 @@ _SETTINGS: Final = f"""\
 server:
     interface: {ADDRESS[0]}@{ADDRESS[1]}
     module-config: "iterator"
+    # Enough for one filter, and it saves memory.
+    outgoing-range: 512
+    num-queries-per-thread: 256
     # Some blocklists deny that the parents of their entries exist.
     qname-minimisation: no
     # After a network outage, try the name servers again at once.
