@@ -93,7 +93,7 @@ def can_resolve() -> bool:
     # This import is slow, and only this function needs it.
     from twisted.names import dns
 
-    query, answer = dns.Message(recDes=1), dns.Message()  # type: ignore[no-untyped-call]
+    query, answer = dns.Message(recDes=1), dns.Message()
     query.queries = [dns.Query(b"org", dns.SOA)]
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
         client.settimeout(PROBE_TIMEOUT)
@@ -101,8 +101,8 @@ def can_resolve() -> bool:
         for _ in range(PROBE_ATTEMPTS):
             with suppress(OSError, EOFError, ValueError):
                 try:
-                    client.send(query.toStr())  # type: ignore[no-untyped-call]
-                    answer.fromStr(client.recv(512))  # type: ignore[no-untyped-call]
+                    client.send(query.toStr())
+                    answer.fromStr(client.recv(512))
                 except ConnectionRefusedError:
                     # It is still starting.
                     time.sleep(PROBE_TIMEOUT)
