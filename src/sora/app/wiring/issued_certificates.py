@@ -50,12 +50,12 @@ def make_certificate_jobs(services: "ServerServices", configuration: Configurati
     if section is None:
         return []
     # The ACME library takes as long to import as everything else, and many servers do not need it.
-    from sora.certificates.address_watch import AddressWatch
     from sora.certificates.certificate_directory import CertificateDirectory
     from sora.certificates.orders import CertificateOrderer
     from sora.certificates.proofs import DnsCommandProof, DomainProof, SharedChallengeAnswers
     from sora.certificates.vault import PrivateKeyVault
     from sora.jobs.certificates import CertificateMirror, CertificateOrders
+    from sora.net.address_watch import AddressWatch
     from sora.net.dns_client import DNS_PORT, DnsClient
     from sora.recovery.states import Activity
 
@@ -113,7 +113,7 @@ class HostReadiness:
         return bool(addresses and addresses & await self._find_addresses(self._section.names[0]))
 
     async def _find_addresses(self, name: str) -> frozenset[str]:
-        from sora.certificates.address_watch import find_addresses
+        from sora.net.address_watch import find_addresses
         from sora.net.dns_client import DnsUnavailable
 
         try:

@@ -6,7 +6,7 @@ from twisted.internet.task import Clock
 from twisted.trial import unittest
 
 from sora import aio
-from sora.certificates.address_watch import EARLY_ORDERS_MAX, WATCH_INTERVAL, AddressWatch
+from sora.net.address_watch import EARLY_ORDERS_MAX, WATCH_INTERVAL, AddressWatch
 from sora.net.dns_client import DnsUnavailable
 
 NAME = "mail.example.org"
