@@ -277,7 +277,7 @@ try_half_dead_host() {
 
 # Unbound reaches no name server at first, as where port 53 is closed. The next start finds the imitated ones.
 try_refusing_blocklists() {
-    in_host sora-admin doctor 2>&1 | grep -i 'spamhaus.*refuse\|refuse.*spamhaus'
+    in_host sora-admin doctor 2>&1 | grep 'blocklists do not answer'
     (cd "$CHECKOUT" && "$PYTHON" -c 'from tests.support import blocklists; print(blocklists.make_unbound_settings("192.0.2.3"))') |
         in_host tee /etc/unbound/unbound.conf.d/imitation.conf
 }
@@ -300,6 +300,12 @@ try_page_of_rspamd() {
     expect_failure 'error: 40' "${page[@]}" --header 'X-Forwarded-For: 127.0.0.1'
 }
 
+try_unmounted_backups() {
+    podman logs $CONTAINER 2>&1 | grep 'SORA_BACKUPS has no backups'
+    expect_failure 'mount its disk' in_host sora-admin backup
+    test -z "$(find /srv/unmounted -type f)"
+}
+
 try_pull_service() {
     expect_failure sora-pull.service in_host systemctl enable --now sora-pull
     echo "$PASSWORD" | in_host sora-admin accounts create --email copy@example.org --password-stdin
@@ -309,8 +315,10 @@ try_pull_service() {
 ExecStart=/usr/bin/sora-admin pull --email copy@example.org --host mail.example.org --user ann@example.org \
     --password-from "file:/etc/pull secret" --every 10m
 END
+    echo '127.0.0.1 mail.example.org' | in_host tee --append /etc/hosts
     in_host systemctl enable --now sora-pull
-    wait_for in_host sh -c 'sora-admin messages list --email copy@example.org | grep numbered'
+    wait_for fetch_page --user "copy@example.org:$PASSWORD" 'imaps://mail.example.org/INBOX;UID=1'
+    in_host sh -c 'hosts=$(grep -v mail.example.org /etc/hosts); echo "$hosts" > /etc/hosts'
     in_host systemctl disable --now sora-pull
     in_host systemctl status
 }

@@ -101,7 +101,8 @@ try_nginx_on_machine() {
 # The mail host's image has the libraries that this machine's nginx needs.
 try_nginx_in_container() {
     sed -i 's/=machine/=container/' .env
-    docker compose up --wait
+    # This start also serves try_unmounted_backups.
+    SORA_BACKUPS=/srv/unmounted docker compose up --wait
     docker run --detach --name web --network sora-host_default --publish 80:80 --publish 443:443 --no-healthcheck \
         --volume /usr/sbin/nginx:/usr/sbin/nginx:ro --volume /etc/nginx:/etc/nginx:ro --tmpfs /var/lib/nginx --tmpfs /var/log/nginx \
         --volume $SHARED_CERTIFICATES:$SHARED_CERTIFICATES:ro --entrypoint nginx sora-host -g 'daemon off;'

@@ -39,8 +39,7 @@ NEEDED_PROGRAMS: Final = (
 )
 PACKAGES: Final = (
     "debootstrap podman runc netavark aardvark-dns iptables catatonit python3-dkim dnsmasq-base pebble postfix curl"
-    " rsync"
-    " nginx caddy"
+    " rsync nginx caddy"
 )
 
 

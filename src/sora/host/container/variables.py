@@ -113,6 +113,7 @@ def _follow_web_server(
     if not (is_wanted or former.has_web_server):
         # The operator may publish the ports in compose.override.yaml.
         step = f"The webmail expects a web server: unless that reaches it already, {engine.WEB_SERVER_STEP}."
+        step += f" Without one, run `{_ADMIN} quickstart {variables.domain} --email {variables.email} --no-web-server`."
         return [] if webmail is None else [step]
     is_reachable = webmail is not None and not webmail.addr.startswith("127.")
     if is_reachable != is_wanted:
