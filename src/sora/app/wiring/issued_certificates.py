@@ -1,6 +1,6 @@
 """Builds the jobs that order certificates, and finds the certificate files of a node."""
 
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -70,7 +70,12 @@ def make_certificate_jobs(services: "ServerServices", configuration: Configurati
         ),
         clock=reactor,
     )
-    query_dns = DnsClient(reactor)
+    # A client rereads resolv.conf for ever, and most servers never need one.
+    make_client = cache(partial(DnsClient, reactor))
+
+    async def query_dns(name: str, type: str) -> list[str]:
+        return await make_client()(name, type)
+
     watch = AddressWatch(query_dns, lambda address: DnsClient(reactor, (address, DNS_PORT)), reactor)
     orders = CertificateOrderer(
         certificates,
