@@ -23,7 +23,6 @@ class PackageResources:
         """End all servers if the module of the next test is in another package."""
         if (package := module.rpartition(".")[0]) != self._package:
             self._package = package
-            self._running.clear()
             self._stack.close()
 
     def share_in_package(self, start: Callable[[ExitStack], T]) -> Callable[[], T]:
@@ -37,6 +36,7 @@ class PackageResources:
                 # The latest exit function runs first, while the temporary folders of earlier ones still exist.
                 atexit.register(self._stack.close)
                 self._running[start] = start(self._stack)
+                self._stack.callback(self._running.pop, start)
             return self._running[start]
 
         return get_shared
