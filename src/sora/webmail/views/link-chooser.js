@@ -2,6 +2,7 @@
 
 import { insertChildren } from "../content/parse-html.js";
 import { html } from "../templates.js";
+import { afterDrawing } from "../store.js";
 import { t } from "../texts/texts.js";
 import { closeDialog, dialog, openDialog } from "./dialog.js";
 
@@ -32,8 +33,8 @@ export function askForLink() {
     const scheme = /^[^/]+@[^/]+$/.test(given) ? "mailto:" : "https://";
     const address = /^[a-z]+:/i.test(given) ? given : scheme + given;
     closeDialog();
-    // The dialog gives the focus back when it is gone.
-    setTimeout(() => {
+    // The text cannot have the focus until the dialog is gone.
+    afterDrawing(() => {
       /** @type {HTMLElement | null} */ (around?.closest("[contenteditable]"))?.focus();
       selection.removeAllRanges();
       selection.addRange(range);
