@@ -75,7 +75,8 @@ NOT_STEPS = {
         "relay delete; POST /relay/queue/{id}/retry; DELETE /relay/queue/{id}"
     ),
     "is another form of a command or an operation that is a step": (
-        "POST /check; POST /mailboxes/acl/grant; POST /mailboxes/acl/revoke; PUT /accounts/{email}/quota"
+        "POST /check; POST /mailboxes/acl/grant; POST /mailboxes/acl/revoke; PUT /accounts/{email}/quota; "
+        "PATCH /groups/{group}"
     ),
     "ends one token; the steps end sign-ins by password or by account": "POST /auth/logout; DELETE /auth/sessions/{id}",
 }

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from sora.mail.mailbox.shared_store import NamespacedStore
     from sora.mail.reading.part_reader import BackgroundRunner
     from sora.mail.storing.append import Appender
+    from sora.net.dns_client import DnsQuery
     from sora.recovery.backup.loss_estimate import BackupSetup
     from sora.rest.operation import Operation
     from sora.storage.interfaces.accounts import AccountRow
@@ -172,6 +173,7 @@ class ApiServices:
     autoconfig: "AutoconfigSection"
     make_host_records: Callable[[str], Iterable[str]] = lambda domain: ()
     """Returns the DNS records of a domain for this host's DKIM key and for mail clients, as lines of a zone file."""
+    load_resolver: Callable[[], "DnsQuery"]
     cells: CellServices | None = None
     """None: all operations run in `store`."""
 

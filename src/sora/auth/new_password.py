@@ -3,6 +3,7 @@
 import attrs
 
 from sora.config.auth import AuthSection
+from sora.core.limits import CHOSEN_PASSWORD_MIN
 from sora.protocols.sasl.passwords import find_problem, find_scram_keys, generate_password, hash_password
 from sora.protocols.sasl.scram import make_stored_keys, parse_keys
 
@@ -26,6 +27,16 @@ class PasswordHasher:
     min_length: int = 1
     """Minimum length of a new password, in characters."""
 
+    @property
+    def form_min_length(self) -> int:
+        """The characters that the forms of the webmail and the admin page demand."""
+        return max(self.min_length, CHOSEN_PASSWORD_MIN)
+
+    def check_length(self, password: str) -> None:
+        """Raise `ValueError` if a new password is too short."""
+        if 0 < len(password) < self.min_length:
+            raise ValueError(f"the password has {len(password)} characters, and needs at least {self.min_length}")
+
     def _make_scram_keys(self, password: str, salt: bytes | None = None) -> str | None:
         return (
             None
@@ -39,8 +50,7 @@ class PasswordHasher:
         `former_scram` has the SCRAM keys of the replaced password. The salt stays the same, so that a device which
         still uses the former password can be told from an attacker.
         """
-        if 0 < len(password) < self.min_length:
-            raise ValueError(f"the password has {len(password)} characters, and needs at least {self.min_length}")
+        self.check_length(password)
         return NewPasswordData(
             hash_password(password, cost=self.bcrypt_cost), self._make_scram_keys(password, _read_salt(former_scram))
         )

@@ -293,6 +293,8 @@ LMTP_LINE_MAX: Final = 4_096
 LMTP_RECIPIENTS_MAX: Final = 1_000
 
 # Passwords
+CHOSEN_PASSWORD_MIN: Final = 8
+"""Characters of a password that is chosen in a form, unless `auth.password_min_length` is higher."""
 PASSWORD_MAX: Final = 1_024
 """Octets of a password; longer ones are refused without hashing."""
 CREDENTIALS_MAX: Final = 100

@@ -116,6 +116,22 @@ class CellRoutingTests(CellTests):
 
     @long_test
     @returns_deferred
+    async def test_one_call_replaces_a_member_of_a_group_by_one_of_another_cell(self) -> None:
+        await place_domain(self.cells, "b.example", "one")
+        group, carl = "/groups/staff@b.example", "carl@b.example"
+
+        def change_members() -> None:
+            self.assertLess(self.call_api("POST", "/accounts", {"email": carl})[1]["account_id"], 2**40)
+            self.assertEqual(self.call_api("PUT", group, {"members": [BEN]})[1]["members"], [BEN])
+            for added, status, members in ((ANN, 404, [BEN]), (carl, 200, [carl])):
+                answer = self.call_api("PATCH", group, {"removed_members": [BEN], "added_members": [added]})
+                self.assertEqual(answer[0], status)
+                self.assertEqual(self.call_api("GET", "/groups")[1]["groups"][0]["members"], members)
+
+        await in_thread(change_members)
+
+    @long_test
+    @returns_deferred
     async def test_unused_domain_joins_the_cell_of_its_organisation_and_a_used_one_does_not(self) -> None:
         await self.cells.directory.place("one", domains=["c.example"])
         calls = (

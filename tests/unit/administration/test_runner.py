@@ -22,7 +22,7 @@ from tests.unit.servers.admin_api.api_case import ApiTestCase
 
 SECRET = "geheim" * 10
 PRIVATE = re.compile(
-    r".*\.(password|password_hash|key|chain|script|reply.*|vacation_(text|subject)|version)|.*profile\.name"
+    r".*\.(password|password_hash|key|chain|script|reply.*|vacation_(text|subject)|version)|.*(profile|account)\.name"
 )
 """The parameters whose values must not be recorded, as `operation.parameter`."""
 SAMPLES = (

@@ -7,11 +7,14 @@ from typing import Final
 import attrs
 
 from sora.administration.caller import AdministrationCaller
+from sora.administration.domains import refuse_new_domains
 from sora.auth.account_table import AccountTableRow, read_account_table
 from sora.auth.passwd_file import SkippedPasswdLine
+from sora.core.errors import AddressInherited, NewDomain, NoSuchAccount
 from sora.rest.operation import OperationList, body
 from sora.rest.problem import RequestProblem
 from sora.rest.value_kinds import text
+from sora.storage.interfaces.accounts import AccountStatus
 
 OPERATIONS = OperationList()
 TABLE_LENGTH_MAX: Final = 50_000
@@ -30,6 +33,45 @@ class ParsedAccountTable:
     accounts: tuple[AccountTableRow, ...]
     skipped: tuple[SkippedPasswdLine, ...]
     ignored_columns: tuple[str, ...]
+    warnings: tuple[SkippedPasswdLine, ...]
+    """Those of the accounts that would be refused now, or would begin a new domain."""
+
+
+async def _is_taken(caller: AdministrationCaller, address: str) -> bool:
+    cells = caller.services.cells
+    services = caller.services if cells is None else await cells.find_services(address)
+    try:
+        return (await services.store.accounts.read_account(address)).status is not AccountStatus.DELETED
+    except AddressInherited:
+        return True
+    except NoSuchAccount:
+        return False
+
+
+async def _find_domain_obstacle(caller: AdministrationCaller, domain: str) -> str | None:
+    if not caller.may_see(domain):
+        return f"you do not administer {domain}"
+    try:
+        await refuse_new_domains(caller, [domain])
+    except NewDomain:
+        return f"{domain} is not a domain of this server; check its spelling"
+    return None
+
+
+async def _find_obstacle(
+    caller: AdministrationCaller, row: AccountTableRow, by_domain: dict[str, str | None]
+) -> str | None:
+    """Return why an account cannot simply be created, or None. `by_domain` keeps the answers for further rows."""
+    for address in (row.email, *row.aliases):
+        if (domain := address.rpartition("@")[2]) not in by_domain:
+            by_domain[domain] = await _find_domain_obstacle(caller, domain)
+        if by_domain[domain] or await _is_taken(caller, address):
+            return by_domain[domain] or f"{address} is taken"
+    try:
+        caller.services.hashing.check_length(row.password or "")
+    except ValueError as error:
+        return str(error)
+    return None
 
 
 @OPERATIONS.add("POST", "/account-tables", changes=False, secret=True, body_max=4 * TABLE_LENGTH_MAX, is_routed=False)
@@ -40,8 +82,12 @@ async def parse_account_table(caller: AdministrationCaller, command: ParseAccoun
         table = await caller.services.run_in_thread(read_table, command.table.encode())
     except ValueError as error:
         raise RequestProblem(HTTPStatus.UNPROCESSABLE_ENTITY, f"the file {error}") from None
+    accounts = tuple(row for row in table.rows if isinstance(row, AccountTableRow))
+    by_domain: dict[str, str | None] = {}
+    obstacles = [(row, await _find_obstacle(caller, row, by_domain)) for row in accounts]
     return ParsedAccountTable(
-        tuple(row for row in table.rows if isinstance(row, AccountTableRow)),
+        accounts,
         tuple(row for row in table.rows if isinstance(row, SkippedPasswdLine)),
         table.ignored,
+        tuple(SkippedPasswdLine(row.line, row.email, reason) for row, reason in obstacles if reason),
     )

@@ -19,7 +19,7 @@ from sora.administration.cells import assign_in_cells, list_all_accounts, list_a
 from sora.administration.domains import refuse_new_domains
 from sora.administration.operations.domains import NEW_DOMAIN_HELP
 from sora.administration.owners import warn_of_foreign_aliases
-from sora.administration.parameters import ADDRESS, DOMAIN, NEW_ADDRESS, OneAccount, page_size
+from sora.administration.parameters import ADDRESS, DOMAIN, NEW_ADDRESS, PERSON_NAME, OneAccount, page_size
 from sora.core.account_states import AccountKind, AccountState
 from sora.core.address import make_released_name
 from sora.core.errors import AccountExists, Impossible, NoSuchAccount, NotPermitted
@@ -27,7 +27,7 @@ from sora.mail.address_directory import provide_account, reload_account
 from sora.rest.json_values import make_answer
 from sora.rest.operation import OperationList, RequiredMembers, body, path, query
 from sora.rest.problem import InvalidValue, RequestProblem, make_value_problem
-from sora.rest.value_kinds import BOOLEAN, AuditRule, ValueRole, choice, list_of, text
+from sora.rest.value_kinds import BOOLEAN, AuditRule, ValueRole, choice, integer, list_of, text
 from sora.self_service.passwords import PASSWORD
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus
 
@@ -206,6 +206,8 @@ class CreateAccount:
     )
     new_domain: bool = body(BOOLEAN, NEW_DOMAIN_HELP, True)
     suspended: bool = body(BOOLEAN, "Suspend the account. Administrators of its domain can activate it.", False)
+    name: str | None = body(PERSON_NAME, "The person's name.", None)
+    storage: int | None = body(integer(1), "The limit for the bytes of all messages.", None)
     AMONG = (RequiredMembers(("password", "password_hash"), at_most_one=True),)
 
 
@@ -259,6 +261,18 @@ async def refuse_directory_person(caller: AdministrationCaller, address: str) ->
             raise AccountExists(f"{address} has an account from the user directory: change that one")
 
 
+async def _apply_first_settings(caller: AdministrationCaller, row: AccountRow, command: CreateAccount) -> None:
+    store = caller.services.store
+    if command.suspended:
+        await store.accounts.set_status(row.id, AccountStatus.SUSPENDED)
+    if command.storage:
+        await store.quotas.update_limits(row.id, {"storage": command.storage})
+    if command.name:
+        for one in await store.identities.list_identities(row.id):
+            if one.is_own_address:
+                await store.identities.set_identity(row.id, one.id, attrs.evolve(one.settings, name=command.name))
+
+
 @OPERATIONS.add("POST", "/accounts", status=HTTPStatus.CREATED, also_recorded_as=("accounts create", "create profile"))
 async def create_account(caller: AdministrationCaller, command: CreateAccount) -> Account:
     """Create an account with its usual mailboxes.
@@ -277,8 +291,8 @@ async def create_account(caller: AdministrationCaller, command: CreateAccount) -
     await refuse_directory_person(caller, command.email)
     create = partial(accounts.create, command.email, hash, DEFAULT_MAILBOXES, aliases=aliases, scram=scram)
     freed = await assign_in_cells(caller, (command.email, *aliases), create)
-    if command.suspended:
-        await accounts.set_status((await accounts.read_account(command.email)).id, AccountStatus.SUSPENDED)
+    if command.suspended or command.name or command.storage:
+        await _apply_first_settings(caller, await accounts.read_account(command.email), command)
     return make_account_answer(caller, await accounts.read_account(command.email), freed)
 
 
@@ -504,6 +518,8 @@ class Domain:
 
     domain: str
     accounts: int
+    storage: int | None
+    """The bytes of all messages; None without `with_storage`."""
 
 
 @attrs.frozen
@@ -518,13 +534,24 @@ class Domains:
 class ListDomains:
     after: str = query(text(0, 255), "The next_after of the previous page.", "")
     limit: int = page_size()
+    with_storage: bool = query(BOOLEAN, "Also add up the storage of each domain, which takes longer.", False)
+
+
+async def _sum_storage(caller: AdministrationCaller, domain: str) -> int:
+    usages = [await one.store.quotas.read_domain_usage(domain) for one in await list_domain_services(caller, domain)]
+    # The count for a quota already includes the other cells.
+    totals = [usage.storage for usage in usages if usage.limits.storage or usage.limits.messages]
+    return max(totals, default=sum(usage.storage for usage in usages))
 
 
 @OPERATIONS.add("GET", "/domains", in_domain=False)
 async def list_domains(caller: AdministrationCaller, command: ListDomains) -> Domains:
     """List domains with the number of their accounts, deleted ones included."""
     rows = await list_all_domains(caller, after=command.after, limit=command.limit + 1)
-    page = [Domain(name, count) for name, count in rows[: command.limit]]
+    page = [
+        Domain(name, count, await _sum_storage(caller, name) if command.with_storage else None)
+        for name, count in rows[: command.limit]
+    ]
     return Domains(tuple(page), page[-1].domain if len(rows) > len(page) else None)
 
 

@@ -1,10 +1,17 @@
-"""The operation that shows the DNS records of a domain."""
+"""The operation that shows the DNS records of a domain, and compares them with the published ones."""
+
+import re
+from enum import Enum
+from functools import partial
 
 import attrs
 
 from sora.administration.caller import AdministrationCaller
 from sora.administration.parameters import DOMAIN
-from sora.rest.operation import OperationList, path
+from sora.aio import run_for_each
+from sora.core.errors import Temporary
+from sora.rest.operation import OperationList, path, query
+from sora.rest.value_kinds import BOOLEAN
 
 OPERATIONS = OperationList()
 
@@ -12,6 +19,16 @@ OPERATIONS = OperationList()
 @attrs.frozen
 class AskDnsRecords:
     domain: str = path(DOMAIN, "The domain. It needs no accounts yet.")
+    check: bool = query(BOOLEAN, "Also look each record up in the DNS.", False)
+
+
+class DnsRecordState(Enum):
+    """The result of looking up a suggested record. `unknown`: no DNS server has answered."""
+
+    SET = "set"
+    DIFFERENT = "different"
+    MISSING = "missing"
+    UNKNOWN = "unknown"
 
 
 @attrs.frozen
@@ -21,6 +38,10 @@ class SuggestedRecord:
     name: str
     type: str
     value: str
+    state: DnsRecordState | None = None
+    """None without `check`."""
+    found: tuple[str, ...] = ()
+    """The published values that serve the same purpose."""
 
 
 @attrs.frozen
@@ -28,6 +49,29 @@ class SuggestedRecords:
     """The DNS records that a domain should have."""
 
     records: tuple[SuggestedRecord, ...]
+
+
+def _reduce_value(type: str, value: str) -> str:
+    """Return the part of a value that must agree. Priorities and weights are the operator's choice."""
+    if type == "TXT":
+        return re.sub(r'[\s"()]', "", value).rstrip(";")
+    return " ".join(value.rstrip(".").lower().split(" ")[-2 if type == "SRV" else -1 :])
+
+
+async def _check_record(caller: AdministrationCaller, record: SuggestedRecord) -> SuggestedRecord:
+    try:
+        found = await caller.services.load_resolver()(record.name.rstrip("."), record.type)
+    except Temporary:
+        return attrs.evolve(record, state=DnsRecordState.UNKNOWN)
+    wanted = _reduce_value(record.type, record.value)
+    if wanted.startswith("v=spf1"):
+        # The domain's own name also has texts for other purposes.
+        found = [value for value in found if value.lower().startswith("v=spf1")]
+    values = [_reduce_value(record.type, value) for value in found]
+    # Receivers ignore a policy that has two records.
+    is_set = values == [wanted] if record.type == "TXT" else wanted in values
+    state = DnsRecordState.SET if is_set else DnsRecordState.DIFFERENT if found else DnsRecordState.MISSING
+    return attrs.evolve(record, state=state, found=tuple(sorted(found)))
 
 
 @OPERATIONS.add("GET", "/domains/{domain}/dns")
@@ -39,4 +83,7 @@ async def list_dns_records(caller: AdministrationCaller, command: AskDnsRecords)
     mail_records = make_mail_records(command.domain, services.hostname, services.autoconfig)
     lines = [*mail_records, *services.make_host_records(command.domain)]
     fields = (line.split(maxsplit=4) for line in lines)
-    return SuggestedRecords(tuple(SuggestedRecord(name, type, value) for name, _, _, type, value in fields))
+    records = [SuggestedRecord(name, type, value) for name, _, _, type, value in fields]
+    if command.check:
+        records = await run_for_each(records, partial(_check_record, caller), concurrency=len(records))
+    return SuggestedRecords(tuple(records))

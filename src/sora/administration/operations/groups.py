@@ -10,18 +10,20 @@ import attrs
 
 from sora.administration.caller import AdministrationCaller
 from sora.administration.cells import list_all_groups, list_domain_services, list_group_parts
+from sora.administration.group_members import GroupChange, plan_group_changes
 from sora.administration.operations.mailboxes import NAME, RIGHTS, Mailbox, make_mailbox_answer
 from sora.administration.operations.quotas import OneDomain
 from sora.administration.parameters import ADDRESS, ADDRESS_PATTERN, DOMAIN, make_address_parser
 from sora.core.account_name import normalize_account_name
-from sora.core.errors import AccountExists, Impossible
+from sora.core.errors import AccountExists, Impossible, NoSuchAccount
 from sora.core.rights import ALL_RIGHTS, Rights
 from sora.mail.mailbox.mailbox_rules import validate_mailbox_name
 from sora.rest.operation import OperationList, body, path, query
-from sora.rest.value_kinds import AuditRule, ValueRole, text, without_length
+from sora.rest.value_kinds import AuditRule, ValueRole, list_of, text, without_length
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME, GROUP_PREFIX
 
 OPERATIONS = OperationList()
+_MEMBERS = list_of(ADDRESS, 1_000)
 
 
 def _parse_group_name(value: str) -> str:
@@ -98,17 +100,63 @@ async def _read_group(caller: AdministrationCaller, group: str) -> MemberGroup:
 @attrs.frozen
 class CreateGroup:
     group: str = path(GROUP_NAME, "The group.", role=ValueRole.GROUP | ValueRole.CLAIMS_DOMAIN)
+    members: tuple[str, ...] = body(_MEMBERS, "Its first members.", (), role=ValueRole.IN_DOMAIN)
+
+    @property
+    def memberships(self) -> dict[str, bool]:
+        """For each named address, whether it is a member afterwards."""
+        return dict.fromkeys(self.members, True)
 
 
-@OPERATIONS.add("PUT", "/groups/{group}", status=HTTPStatus.CREATED, also_recorded_as=("groups create",))
+@attrs.frozen
+class UpdateGroup(OneGroup):
+    added_members: tuple[str, ...] = body(_MEMBERS, "Accounts that join.", (), role=ValueRole.IN_DOMAIN)
+    removed_members: tuple[str, ...] = body(_MEMBERS, "Accounts that leave.", (), role=ValueRole.IN_DOMAIN)
+
+    @property
+    def memberships(self) -> dict[str, bool]:
+        """For each named address, whether it is a member afterwards."""
+        return dict.fromkeys(self.removed_members, False) | dict.fromkeys(self.added_members, True)
+
+
+def _list_member_changes(command: CreateGroup | UpdateGroup) -> list[tuple[str, "OneMember"]]:
+    return [
+        ("add member" if is_member else "remove member", OneMember(group=command.group, email=address))
+        for address, is_member in command.memberships.items()
+    ]
+
+
+@OPERATIONS.add(
+    "PUT",
+    "/groups/{group}",
+    status=HTTPStatus.CREATED,
+    also_recorded_as=("groups create",),
+    list_side_effects=_list_member_changes,
+)
 async def create_group(caller: AdministrationCaller, command: CreateGroup) -> MemberGroup:
-    """Create a group without members."""
+    """Create a group. If one of its members is refused, nothing is created."""
     domain = command.group.rpartition("@")[2]
     if (main_domain := (await caller.services.store.domains.read_alias_domains()).get(domain)) is not None:
         raise Impossible(f"{domain} is an alias of {main_domain}: create the group there")
-    # The cell that has a part of the group refuses it.
-    parts = await list_group_parts(caller, command.group)
-    await (parts[0][0] if parts else caller.services).store.grants.create_group(command.group)
+    if await list_group_parts(caller, command.group):
+        raise AccountExists("the group exists")
+    group_id = None
+    changes = await plan_group_changes(caller, command.group, command.memberships)
+    for change in changes or [GroupChange(caller, command.group)]:
+        group_id = await change.commit(group_id)
+    return await _read_group(caller, command.group)
+
+
+@OPERATIONS.add("PATCH", "/groups/{group}", list_side_effects=_list_member_changes)
+async def update_group(caller: AdministrationCaller, command: UpdateGroup) -> MemberGroup:
+    """Add and remove members. If one of them is refused, nothing is changed."""
+    if not (parts := await list_group_parts(caller, command.group)):
+        raise NoSuchAccount(f"there is no group {command.group}")
+    for change in await plan_group_changes(caller, command.group, command.memberships):
+        for address, is_member in change.memberships.items():
+            if not is_member:
+                await warn_of_next_sync(change.caller, [command.group], address)
+        await change.commit(parts[0][1])
     return await _read_group(caller, command.group)
 
 

@@ -167,12 +167,16 @@ class KeyRights:
     """None: all domains."""
     domains: tuple[str, ...] | None
     """All domains among which an administrator on the admin page can choose; None: all."""
+    password_min_length: int
+    """The characters that a password in a profile needs."""
 
 
 @OPERATIONS.add("GET", "/api-keys/current", is_routed=False)
 async def show_current_key(caller: AdministrationCaller, command: NoParameters) -> KeyRights:
     """Show what the key of this request permits."""
-    return KeyRights(caller.key.name, caller.key.access, caller.key.domain, caller.domains)
+    return KeyRights(
+        caller.key.name, caller.key.access, caller.key.domain, caller.domains, caller.services.hashing.form_min_length
+    )
 
 
 @attrs.frozen

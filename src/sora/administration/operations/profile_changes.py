@@ -37,6 +37,7 @@ from sora.administration.parameters import ADDRESS, NEW_ADDRESS, PERSON_NAME
 from sora.administration.teams import change_senders, check_new_members, check_new_senders, require_team
 from sora.core.errors import AccountExists, Impossible, LimitReached, NoSuchAccount, NoSuchMailbox
 from sora.core.ids import AccountId, PermanentId
+from sora.core.limits import CHOSEN_PASSWORD_MIN
 from sora.core.rights import NO_RIGHTS, Rights, RightsEdit
 from sora.mail.delivery.forwards import ForwardEditor, update_addresses
 from sora.rest.operation import OperationList, body, object_of, path
@@ -55,8 +56,6 @@ if TYPE_CHECKING:
 
 OPERATIONS = OperationList()
 
-PASSWORD_MIN: Final = 8
-"""Characters of a password that a person chooses, as in the webmail."""
 MEMBERSHIPS_MAX: Final = 500
 """Lists, and also groups, that one call joins or leaves."""
 SHARES_MAX: Final = 1_000
@@ -64,7 +63,7 @@ SHARES_MAX: Final = 1_000
 BODY_MAX: Final = 1_048_576
 
 
-CHOSEN_PASSWORD: Final = text(PASSWORD_MIN, 72, format="password", audit=AuditRule.NAME_ONLY)
+CHOSEN_PASSWORD: Final = text(CHOSEN_PASSWORD_MIN, 72, format="password", audit=AuditRule.NAME_ONLY)
 _RIGHTS_HELP: Final = "Letters of RFC 4314, or a word such as `read`; null: remove the entry."
 
 

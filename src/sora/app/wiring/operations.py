@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from sora.app.wiring.services import ProcessServices
     from sora.app.wiring.storage import OpenStorage
     from sora.mail.reading.part_reader import BackgroundRunner
+    from sora.net.dns_client import DnsQuery
     from sora.recovery.backup.loss_estimate import BackupSetup
     from sora.storage.interfaces.model import Actor
     from sora.storage.interfaces.schema import SchemaStatus
@@ -109,6 +110,7 @@ def make_api_services(
         read_schema=partial(_read_schema, configuration, reactor),
         backend_names=configuration.list_backend_names(),
         autoconfig=configuration.autoconfig,
+        load_resolver=cache(partial(_make_resolver, reactor)),
         make_host_records=partial(_make_host_records, configuration),
     )
 
@@ -176,6 +178,12 @@ async def _read_schema(configuration: Configuration, reactor: "Reactor") -> "Sch
     from sora.app.wiring.database import inspect_schema
 
     return await inspect_schema(configuration, reactor, apply=False)
+
+
+def _make_resolver(reactor: "Reactor") -> "DnsQuery":
+    from sora.net.dns_client import DnsClient
+
+    return DnsClient(reactor)
 
 
 def _make_host_records(configuration: Configuration, domain: str) -> Iterable[str]:

@@ -83,6 +83,7 @@ def show_accounts(
         CONTACTS: {"maxAddressBooksPerCard": 1, "mayCreateAddressBook": True},
         ACCOUNT: {
             "mayChangePassword": user.services.password_changes,
+            "minPasswordLength": user.services.hashing.form_min_length,
             "mayCreateAppPassword": user.holder.is_owner,
             "maySearchColleagues": services.suggestions.enabled,
         },

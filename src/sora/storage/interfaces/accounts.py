@@ -295,7 +295,7 @@ class AccountChangeScope:
     """The scope of one transaction of `MailStore.change_accounts`."""
 
     account: AccountId | None = None
-    """The account whose addresses, password or status may change. None: it is created, with the first new address."""
+    """The account whose addresses, password or status may change. None: the first new address, if any, gets one."""
     addresses: Sequence[str] = ()
     """The addresses that it has."""
     new_addresses: Sequence[str] = ()

@@ -135,6 +135,7 @@ class ApiTestCase(unittest.SynchronousTestCase):
             credentials_max=10,
             list_operations=lambda: OPERATIONS,
             load_backup_setup=BackupSetup,
+            load_resolver=lambda: self.fail("the DNS is asked"),
             autoconfig=AutoconfigSection(),
             hostname="mx.example.org",
             configured=EnabledFeatures(

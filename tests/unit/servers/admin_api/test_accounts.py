@@ -61,7 +61,10 @@ class AccountsApiTests(ApiTestCase):
         self.assertEqual([row["email"] for row in found], ["z@example.com"])
         self.assertEqual(
             self.call_ok("GET", "/domains")["domains"],
-            [{"domain": "example.com", "accounts": 1}, {"domain": "example.org", "accounts": 4}],
+            [
+                {"domain": "example.com", "accounts": 1, "storage": None},
+                {"domain": "example.org", "accounts": 4, "storage": None},
+            ],
         )
         self.assertEqual(self.call_ok("GET", "/domains?limit=1")["next_after"], "example.com")
 

@@ -88,5 +88,8 @@ class AdministratorTests(PeopleTestCase):
 
     def test_admin_api_suggests_an_mx_record_that_points_to_this_host(self) -> None:
         records = self.call_ok("GET", "/domains/three.example/dns", **self.sign_as(BOB))["records"]
-        self.assertEqual(records[0], {"name": "three.example.", "type": "MX", "value": "10 mx.example.org."})
+        self.assertEqual(
+            records[0],
+            {"name": "three.example.", "type": "MX", "value": "10 mx.example.org.", "state": None, "found": []},
+        )
         self.assertEqual([record["type"] for record in records[1:]], ["TXT", "TXT"])

@@ -69,7 +69,7 @@ class OperatorsApiTests(ApiTestCase):
     def test_created_api_key_works_until_it_is_revoked(self) -> None:
         made = self.call_ok("POST", "/api-keys", {"name": "panel", "read_only": True})
         self.assertEqual(self.call_ok("GET", "/api-keys", key=made["key"])["keys"][0]["access"], "read")
-        rights = {"name": "panel", "access": "read", "domain": None, "domains": None}
+        rights = {"name": "panel", "access": "read", "domain": None, "domains": None, "password_min_length": 8}
         self.assertEqual(self.call_ok("GET", "/api-keys/current", key=made["key"]), rights)
         self.refused(403, "POST", "/api-keys", {"name": "more"}, key=made["key"])
         self.refused(422, "POST", "/api-keys", {"name": "late", "expires_at": "2001-01-01T00:00:00Z"})

@@ -112,7 +112,13 @@ class FixedPasswordTests(JmapTestCase):
         session = self.http("GET", "/.well-known/jmap").json["accounts"][self.account_id]["accountCapabilities"]
         shown = session["urn:sora:params:jmap:account"]
         self.assertEqual(
-            shown, {"mayChangePassword": False, "mayCreateAppPassword": True, "maySearchColleagues": False}
+            shown,
+            {
+                "mayChangePassword": False,
+                "minPasswordLength": 8,
+                "mayCreateAppPassword": True,
+                "maySearchColleagues": False,
+            },
         )
 
 

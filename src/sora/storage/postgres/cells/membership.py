@@ -142,7 +142,7 @@ class CellAccounts(PostgresAccounts):
 
     async def run_change(self, scope: AccountChangeScope, commit: Callable[[], Awaitable[T]]) -> T:
         new = scope.new_addresses
-        if scope.account is None:
+        if scope.account is None and new:
             await self._check_placement(new[0], None)
         await self._check_aliases(new)
         # A deleted account that gives up one of the addresses gets a new name, which needs a route.
