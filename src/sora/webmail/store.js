@@ -33,8 +33,8 @@ export const state = {
   isSelecting: false,
   /** The change of many Emails that is under way. @type {import("./mail/bulk.js").Job | null} */
   job: null,
-  /** Whether senders get an automatic answer. */
-  isAway: false,
+  /** The automatic answer (RFC 8621 8); null until it is read. */
+  absence: null,
   /** Whether the mailboxes cover the page, on small screens. */
   isMenuOpen: false,
   /** The message that is being written; see writing/draft.js. @type {import("./writing/draft.js").Draft | null} */

@@ -35,9 +35,7 @@ export const repeat = (items, findKey, view) => new KeyedList([...items].map((it
 export const keyed = (key, value) => new KeyedList([[key, value]]);
 /** Compare a value with the element's present one, which the user may have changed, instead of the last one drawn. */
 export const live = (value) => new LiveValue(value);
-/** Return an object for `ref`, whose `value` is the element. */
-export const createRef = () => ({ value: undefined });
-/** Pass the element to a function or an object of `createRef`: before it is in the page, and undefined when it leaves. */
+/** Pass the element to a function: before it is in the page, and undefined when it leaves. */
 export const ref = (receiver) => ({ receiver });
 
 // ---------------------------------------------------------------- reading templates
@@ -190,8 +188,7 @@ class ReferenceBinding {
   pass(element) {
     const { receiver } = this;
     referred.set(receiver, element);
-    if (typeof receiver === "function") receiver(element);
-    else receiver.value = element;
+    receiver(element);
   }
 }
 

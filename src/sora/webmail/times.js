@@ -86,3 +86,15 @@ export function toMoment(day, daysLater = 0) {
   const [year, month, date] = day.split("-").map(Number);
   return new Date(year, month - 1, date + daysLater).toISOString().replace(/\.\d+Z$/, "Z");
 }
+
+/** Return the local day of a moment, such as "2027-01-08". */
+export function toDay(moment) {
+  const date = new Date(moment);
+  return new Date(date.getTime() - date.getTimezoneOffset() * 60_000).toISOString().slice(0, 10);
+}
+
+/** Whether a moment has passed; false without one. */
+export const isPast = (moment) => Date.parse(moment) <= Date.now();
+
+/** Return the earliest last day of a period that is still to have an effect. `first` may be empty. */
+export const findEarliestEnd = (first) => [first, toDay(Date.now())].sort()[1];

@@ -69,8 +69,9 @@ class FolderTests(WebmailTests):
 
     def search(self, user: WebmailUser, text: str) -> None:
         """Search for a text."""
-        user.browser.run("document.querySelector('#search').focus()")
-        user.browser.write(text)
+        # One script, because the results of the previous search may still take the focus.
+        typing = f"document.execCommand('insertText', false, {json.dumps(text)})"
+        user.browser.run(f"document.querySelector('#search').focus(), {typing}")
         user.browser.press("Enter")
 
     def select_all(self, user: WebmailUser, count: int) -> None:

@@ -1,6 +1,7 @@
 """What leaves of pasted text and of typed addresses."""
 
 import json
+import re
 from email import message_from_bytes, policy
 from typing import Any
 
@@ -27,6 +28,19 @@ HOSTILE = """<style>p { background: url(https://example.net/a); position: fixed 
 <img src="https://example.net/b" onerror="window.ran = 1"></p>"""
 ADDRESSES = """<p>(www.example.net/a), https://example.net/<b>b</b><sup>1</sup> http://[broken</p>
 <p>cy@example.net <a href="https://example.net/c">https://example.net/d</a></p>"""
+COLOURED = {
+    '<p style="color: #eee; background: rgba(255, 255, 255, .05)">Parcel</p>': [],
+    '<p style="color: oklch(0.9 0.02 250); background: #111">Parcel</p>': [],
+    '<span style="color: #336699; background: #fdf6e3">Parcel</span>': [],
+    '<div style="background: #111"><h2 style="color: #fff">A</h2><p style="color: #ccc">Parcel</p></div>': [],
+    'Pay <b style="color: red">immediately</b>': ["255, 0, 0"],
+    '<p style="color: #eee; background: #111">Pay <span style="color: #ff0">now</span></p>': ["134, 134, 0"],
+    'Pay <span style="color: black; background: yellow">today</span>': ["0, 0, 0", "255, 255, 0"],
+    '<table><tr><td style="color: white; background: navy">Sum</table>': ["0, 0, 128", "255, 255, 255"],
+    '<table style="color: #eee; background: #111"><tr><td>Sum<td style="color: red">-5000</table>': ["255, 0, 0"],
+}
+"""Pastes, and the colours that leave."""
+IS_TYPING_PLAIN = "!getSelection().focusNode.parentElement.closest('.text :is(b, font, [style*=color])')"
 
 
 def paste(user: WebmailUser, markup: str, rtf: str = "") -> None:
@@ -90,6 +104,26 @@ class PastingTests(WebmailTests):
 
         await self.visit(visit)
 
+    async def test_paste_loses_the_colours_of_its_page_and_typing_continues_as_before(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            user.sign_in()
+            user.browser.set_screen(1_280, 800, dark=True)
+            begin_message(user, "zoe@example.net")
+            for source, colours in COLOURED.items():
+                user.browser.run(f"{FIELD}.focus()")
+                user.browser.write("Hello ")
+                paste(user, source)
+                for words in ("same line", "next line"):
+                    user.browser.write(words)
+                    self.assertTrue(user.browser.run(IS_TYPING_PLAIN), user.browser.run(f"{FIELD}.innerHTML"))
+                    user.browser.press("Enter")
+                markup, text, _ = self.take_draft(user)
+                self.assertEqual(re.findall(r"color: \w+\((.*?)\)", markup), colours, markup)
+                self.assertNotIn("\ufeff", markup + text)
+            forget_policy_notes(user)
+
+        await self.visit(visit)
+
     async def test_addresses_are_links_in_shown_html_and_in_a_reply(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.answers.deliver(make_message("Plan", ADDRESSES, more="Content-Type: text/html\r\n"))
@@ -101,6 +135,7 @@ class PastingTests(WebmailTests):
                 ["www.example.net/a", "example.net/b", "example.net/b", "mailto:cy@example.net", "example.net/c"],
             )
             text = "'a@b.example' r&d@shop.grün.example a@b.xn--p1ai [www.a.example](www.b.example) `www.c.example`"
+            text += " logo@2x.png sftp://sam@files.example.net git@code.example:team/a.git"
             found = user.browser.run(f'{write_import("content/links.js")}.then((it) => it.findAddresses("{text}"))')
             self.assertEqual(
                 " ".join(text[one["start"] : one["end"]] for one in found),

@@ -66,13 +66,12 @@ CASES: dict[str, tuple[str, Any]] = {
         [1, 2],
     ),
     "a new key gives a new element, and references follow it": (
-        """const [calls, reference] = [[], createRef()];
+        """const calls = [];
         const receive = (element) => calls.push(element?.id ?? null);
-        for (const key of ["a", "a", "b"]) draw(keyed(key, html`<b id=${key} ${ref(receive)} ${ref(reference)}></b>`));
-        const last = reference.value.id;
+        for (const key of ["a", "a", "b"]) draw(keyed(key, html`<b id=${key} ${ref(receive)}></b>`));
         draw(nothing);
-        return [calls, last, reference.value ?? null];""",
-        [["a", None, "b", None], "b", None],
+        return calls;""",
+        ["a", None, "b", None],
     ),
     "an item keeps the focus while others move past it": (
         """const show = (keys) => draw(repeat(keys, (key) => key, (key) => html`<input id=${key}>`));
@@ -100,7 +99,7 @@ CASES: dict[str, tuple[str, Any]] = {
     ),
 }
 """What must be true: a script, and its result."""
-SCRIPT = """%s.then(({ html, svg, nothing, render, repeat, keyed, live, ref, createRef }) => {
+SCRIPT = """%s.then(({ html, svg, nothing, render, repeat, keyed, live, ref }) => {
   const box = document.body.appendChild(document.createElement("div"));
   const draw = (value) => render(value, box);
   const names = () => [...box.querySelectorAll("*")].map((one) => one.localName);

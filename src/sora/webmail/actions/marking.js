@@ -37,9 +37,9 @@ function markChosen(email, keyword, isSet) {
 }
 
 /** Ask for the labels of the chosen conversations. All their Emails get them, so that they stay when some are deleted. */
-async function labelChosen() {
-  const choice = takeChoice();
-  const conversations = chosenThreads().map(listThread);
+async function labelChosen(email) {
+  const choice = takeChoice(email);
+  const conversations = chosenThreads(email).map(listThread);
   const [{ chooseLabels }] = await holdKeysFor(Promise.all([loadModule("views/label-chooser.js"), waitForLabels()]));
   const changes = await chooseLabels(conversations, !choice.rows);
   const operation = async (emails, undoSteps) => {
@@ -53,21 +53,26 @@ async function labelChosen() {
 const hasStar = (email) => chosenThreads(email).flatMap(listThread).some((one) => one.keywords.$flagged);
 const isRead = (threadId) => emailsHere([threadId]).every((email) => email.keywords.$seen);
 
+function mayMarkSeen(email, isSeen) {
+  const isUnknown = !email && !isSelectionLoaded();
+  return mayChangeChosen("maySetSeen", email) && (isUnknown || chosenThreads(email).some((id) => isRead(id) !== isSeen));
+}
+
 /** @type {import("./actions.js").Action[]} */
 export const MARKING = [
   {
     name: "mark-read",
     icon: "read",
     keys: ["I"],
-    when: () => mayChangeChosen("maySetSeen") && (!isSelectionLoaded() || !chosenThreads().every(isRead)),
-    run: () => markChosen(undefined, "$seen", true),
+    when: (email) => mayMarkSeen(email, true),
+    run: (email) => markChosen(email, "$seen", true),
   },
   {
     name: "mark-unread",
     icon: "unread",
     keys: ["U"],
-    when: () => mayChangeChosen("maySetSeen") && (!isSelectionLoaded() || chosenThreads().some(isRead)),
-    run: () => markChosen(undefined, "$seen", false),
+    when: (email) => mayMarkSeen(email, false),
+    run: (email) => markChosen(email, "$seen", false),
   },
   {
     name: "star",
@@ -82,8 +87,8 @@ export const MARKING = [
     icon: "label",
     keys: ["l"],
     opensField: true,
-    when: () => mayChangeChosen("maySetKeywords"),
-    run: () => reportFailure(labelChosen()),
+    when: (email) => mayChangeChosen("maySetKeywords", email),
+    run: (email) => reportFailure(labelChosen(email)),
   },
   { name: "select", keys: ["x"], when: () => Boolean(findCurrentRow()), run: () => toggleSelected(findCurrentRow()) },
   { name: "select-all", keys: ["* a"], when: () => state.list?.total > 0, run: selectAll },

@@ -1,11 +1,12 @@
 // Actions that move conversations to other mailboxes, or delete them for good.
 
-import { accountId, accountOf } from "../jmap/connection.js";
-import { reportFailure } from "../mail/changes.js";
+import { accountId, accountOf, offers } from "../jmap/connection.js";
+import { describeFailure, reportFailure } from "../mail/changes.js";
 import { findOpenRow, listedMailbox, mayChangeChosen } from "../mail/conversations.js";
 import { removeFromList } from "../mail/lists.js";
 import { findRole, isOfOthers, mailboxLabel } from "../mail/mailboxes.js";
 import { destroying, moving } from "../mail/operations.js";
+import { loadModule } from "../modules.js";
 import { notify, offerUndo } from "../notices.js";
 import { go } from "../routes.js";
 import { state } from "../store.js";
@@ -13,7 +14,7 @@ import { t } from "../texts/texts.js";
 import { askToConfirm } from "../views/confirm.js";
 import { chooseMailbox } from "../views/mailbox-chooser.js";
 import { cancelSending, findSendTime } from "../writing/sending.js";
-import { explain, performOnMany, takeChoice, UNDO, undoAll } from "./performing.js";
+import { performOnMany, takeChoice, UNDO, undoAll } from "./performing.js";
 
 /** @typedef {import("./performing.js").Choice} Choice */
 
@@ -90,7 +91,11 @@ export async function moveChoice(choice, target, cause) {
     await undoAll(steps);
     await cause?.undo();
   });
+  const { notice } = state;
   if (!(await move)) putBack();
+  else if (source?.role === "junk" && target.role !== "trash" && !isOfOthers(source) && offers("sieve")) {
+    loadModule("settings/blocking.js").then((module) => module.mentionBlock(emails, notice)).catch(() => {});
+  }
 }
 
 /** Delete a choice for good, after a question. @param {Choice} choice @param {string} [question] */
@@ -108,7 +113,7 @@ export async function destroyChoice(choice, question) {
     await destroying(source)(emails, steps);
   } catch (error) {
     if (error.type !== "notFound") putBack();
-    text = error.type === "notFound" ? t("many.missing") : explain(error);
+    text = error.type === "notFound" ? t("many.missing") : describeFailure(error);
   }
   if (steps.length) offerUndo(text, () => undoAll(steps));
   else notify({ text });
@@ -154,6 +159,13 @@ export const MOVING = [
     when: (email) => mayRemove(email) && (listedMailbox()?.role === "trash" || !findTarget("trash", listedMailbox())),
     run: (email) => destroyChoice(takeChoice(email)),
   },
-  { name: "move", icon: "folder", keys: ["v"], opensField: true, when: () => mayRemove(), run: () => askAndMove(takeChoice()) },
+  {
+    name: "move",
+    icon: "folder",
+    keys: ["v"],
+    opensField: true,
+    when: mayRemove,
+    run: (email) => askAndMove(takeChoice(email)),
+  },
   UNDO,
 ];

@@ -90,20 +90,15 @@ export async function performOnMany(choice, operation, { describe, scope = "here
   if (!job.error && job.done === job.total) await finish?.(steps).catch((error) => (job.error = error));
   const undo = async () => {
     const { error, isIncomplete } = await bulk.undoInParts(t("many.undoing"), mailboxIds, steps);
-    if (error) offerUndo(`${t("many.not-undone")} ${explain(error)}`, undo, { isLasting: true });
+    if (error) offerUndo(`${t("many.not-undone")} ${describeFailure(error)}`, undo, { isLasting: true });
     else notify({ text: isIncomplete ? `${t("many.not-undone")} ${t("many.missing")}` : t("many.undone") });
   };
   const done = job.done - job.missing;
   const result = job.done < job.total ? t("many.stopped", { done, total: job.total }) : describe(done);
   const ending = job.isIncomplete ? `${result} ${t("many.missing")}` : result;
-  const text = job.error ? `${job.total ? ending : ""} ${explain(job.error)}`.trim() : ending;
+  const text = job.error ? `${job.total ? ending : ""} ${describeFailure(job.error)}`.trim() : ending;
   if (steps.length) offerUndo(text, undo, { isLasting: true });
   else notify({ text });
-}
-
-/** Return why an action has ended. The usual text for a lost connection says that nothing was changed. */
-export function explain(error) {
-  return error.type ? describeFailure(error) : t("many.unreachable");
 }
 
 /** @type {import("./actions.js").Action} */

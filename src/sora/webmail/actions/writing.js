@@ -4,9 +4,10 @@ import { prepareParser } from "../content/parse-html.js";
 import { holdKeysFor } from "../early-keys.js";
 import { accountId, call } from "../jmap/connection.js";
 import { chosenThreads } from "../mail/conversations.js";
-import { describeFailure } from "../mail/changes.js";
-import { isThreadLoaded, listThread, loadThread } from "../mail/emails.js";
+import { changeEmails, describeFailure } from "../mail/changes.js";
+import { findEmailToAnswer, isDraft, isThreadLoaded, loadThread } from "../mail/emails.js";
 import { listIdentities, loadIdentities } from "../mail/identities.js";
+import { isOfOthers } from "../mail/mailboxes.js";
 import { presetTeamSender, provideTeamSenders } from "../mail/team-senders.js";
 import { notify } from "../notices.js";
 import { go, onRoute } from "../routes.js";
@@ -40,24 +41,19 @@ async function replaceDraft(make) {
   changed();
 }
 
-/** Return the message that is answered without a click on one: the last of a conversation. */
-function findLastEmail(thread) {
-  return listThread(thread).findLast((email) => !email.keywords.$draft);
-}
-
 function isReading(email) {
   const { thread } = state.route;
-  return Boolean(email || (thread && chosenThreads().length === 1 && (findLastEmail(thread) || !isThreadLoaded(thread))));
+  return Boolean(email || (thread && chosenThreads().length === 1 && (findEmailToAnswer(thread) || !isThreadLoaded(thread))));
 }
 
 /** Return an action that begins a message from another one. A key can be faster than the conversation that it is for. */
 function makeAnswerAction(name, icon, key, make) {
   const run = (email) => {
     const { thread } = state.route;
-    const known = email ?? (isThreadLoaded(thread) ? findLastEmail(thread) : undefined);
+    const known = email ?? (isThreadLoaded(thread) ? findEmailToAnswer(thread) : undefined);
     return write(async () => {
       if (!known) await loadThread(thread);
-      const original = known ?? findLastEmail(thread);
+      const original = known ?? findEmailToAnswer(thread);
       return original ? make(original) : null;
     });
   };
@@ -66,7 +62,13 @@ function makeAnswerAction(name, icon, key, make) {
 
 /** Go on with a saved draft. @param {import("../jmap/types.js").Email} email */
 export function editDraft(email) {
-  return write(async () => openSavedDraft(await findLatestVersion(email)));
+  return write(async () => {
+    const saved = await findLatestVersion(email);
+    if (saved.keywords.$draft || isOfOthers(saved)) return openSavedDraft(saved);
+    // Without the keyword it would count as sent. An Email that other mailboxes have too must not be replaced.
+    const isMarked = isDraft(saved) && (await changeEmails([saved.id], { keywords: { $draft: true } }));
+    return openSavedDraft(saved, { isCopy: !isMarked });
+  });
 }
 
 const OPEN_DRAFT = "open-draft";

@@ -227,6 +227,6 @@ export async function destroyCards(ids) {
     const [answer] = await call(["ContactCard/set", { destroy: ids.slice(at, at + BATCH) }]);
     refusals.push(...Object.values(answer.notDestroyed ?? {}));
   }
-  await refreshCards();
+  await refreshCards().catch(() => {});
   return refusals;
 }

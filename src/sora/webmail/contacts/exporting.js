@@ -1,5 +1,6 @@
 // Saves all contacts as a file.
 
+import { saveFile } from "../download.js";
 import { fetchCards, listGroupsOf, listPeople, refreshCards } from "./address-book.js";
 import { readName } from "./cards.js";
 import { writeGoogleTable, writeOutlookTable, writeSpreadsheetTable } from "./csv-writing.js";
@@ -11,7 +12,6 @@ const FORMATS = {
   outlook: { write: writeOutlookTable, name: "contacts-outlook.csv", type: "text/csv" },
   spreadsheet: { write: writeSpreadsheetTable, name: "contacts.csv", type: "text/csv" },
 };
-const DOWNLOAD_TIME = 60_000; // milliseconds for which the browser can read the file
 
 /** Let the browser save the contacts. @param {keyof typeof FORMATS} format */
 export async function exportContacts(format) {
@@ -19,7 +19,5 @@ export async function exportContacts(format) {
   await refreshCards();
   const cards = await fetchCards(listPeople().map((card) => card.id));
   const text = write(cards.map((card) => ({ card, groups: listGroupsOf(card).map(readName) })));
-  const href = URL.createObjectURL(new Blob([text], { type }));
-  Object.assign(document.createElement("a"), { href, download: name }).click();
-  setTimeout(() => URL.revokeObjectURL(href), DOWNLOAD_TIME);
+  saveFile(new Blob([text], { type }), name);
 }

@@ -1,6 +1,5 @@
 // The import of a file: it shows what the file has, asks what the file does not tell, and reports the result.
 
-import { explain } from "../actions/performing.js";
 import { html, nothing } from "../templates.js";
 import { describeFailure } from "../mail/changes.js";
 import { notify, offerUndo } from "../notices.js";
@@ -57,7 +56,7 @@ export async function undoImport(job) {
     await job.undo();
     notify({ text: t("contacts.import-undone") });
   } catch (error) {
-    const text = `${t("many.not-undone")} ${explain(error)}`;
+    const text = `${t("many.not-undone")} ${describeFailure(error)}`;
     offerUndo(text, () => undoImport(job), { label: t("contacts.undo-import"), isLasting: true });
   }
 }

@@ -54,6 +54,9 @@ export class SettingsCard {
     const whole = [[this.property, Object.fromEntries(changes.filter(([, entry]) => entry))]];
     const patch = Object.fromEntries(entries ? changes.map(([key, entry]) => [toPath(key), entry]) : whole);
     await changeObjects(["ContactCard/set", { update: { [id]: patch } }]);
-    await this.read();
+    // The change is made, even if the card cannot be read again.
+    const saved = Object.entries({ ...entries, ...Object.fromEntries(changes) }).filter(([, entry]) => entry);
+    await this.read().catch(() => (this.entries = Object.fromEntries(saved)));
+    changed();
   }
 }

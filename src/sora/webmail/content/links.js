@@ -8,6 +8,9 @@ const WEB_ADDRESS = /\b(?:https?:\/\/|www\.|mailto:)[^\s<>"`“”«»、。〈-
 const LOCAL_PART = /(?<![\wÀ-ž.+-]|[\wÀ-ž]['’&])\w[\w.+'&-]{0,63}/;
 const DOMAIN = /(?:[\wÀ-ž-]{1,63}\.){1,10}(?:xn--[\w-]{1,59}|[a-z]{2,63})(?![\wÀ-ž])/;
 const LINK = new RegExp(`${WEB_ADDRESS.source}|${LOCAL_PART.source}@${DOMAIN.source}`, "gi");
+/** Ends of file names that are no top-level domains. */
+const FILE_EXTENSION = /\.(png|jpe?g|gif|webp|avif|svg|ico|bmp|tiff?|heic|pdf|css|js|json|html?|txt|tgz|gz|service)$/i;
+const CONTEXT = 200; // characters beside an address that can make it a part of something else
 /** @type {Record<string, string>} */
 const OPENING = { ")": "(", "]": "[", "}": "{" };
 /** Elements at whose borders an address ends. */
@@ -28,12 +31,22 @@ function trimLink(text) {
   return text.slice(0, end);
 }
 
+/**
+ * Whether a part of a text only resembles a mail address: `logo@2x.png`, `sftp://sam@host.example`, `git@host.example:a/b`.
+ * @param {string} text @param {number} start @param {number} end
+ */
+function isFileOrLogin(text, start, end) {
+  const [before, after] = [text.slice(Math.max(0, start - CONTEXT), start), text.slice(end, end + CONTEXT)];
+  return FILE_EXTENSION.test(text.slice(start, end)) || /:\/\/[\w.:%~/-]*$/.test(before) || /^:[\w~.-]*\//.test(after);
+}
+
 /** Return where the addresses of a text stand, and where they lead. @param {string} text */
 export function findAddresses(text) {
   // In Markdown, these brackets stand between two addresses.
   return [...text.replaceAll("](", "] ").matchAll(LINK)].flatMap(({ 0: written, index: start }) => {
     const link = trimLink(written);
     const scheme = /^(https?:\/\/|mailto:)/i.test(link) ? "" : /^www\./i.test(link) ? "https://" : "mailto:";
+    if (scheme === "mailto:" && isFileOrLogin(text, start, start + link.length)) return [];
     return /[.:]/.test(link) && URL.canParse(scheme + link) ? [{ start, end: start + link.length, href: scheme + link }] : [];
   });
 }

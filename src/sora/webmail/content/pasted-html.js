@@ -4,6 +4,7 @@
 // colours, as the browser has computed them.
 
 import { parseHtml, toHtml } from "./parse-html.js";
+import { chooseColours } from "./pasted-colours.js";
 import { readVisibleHtml } from "./visible-html.js";
 import { buildWordLists, embedLocalPictures, SYMBOL_FONT } from "./office-clipboard.js";
 
@@ -11,24 +12,17 @@ import { buildWordLists, embedLocalPictures, SYMBOL_FONT } from "./office-clipbo
 const TEXT_FORMATS = "b, big, cite, del, dfn, em, font, i, ins, mark, s, small, strike, strong, u, var";
 const KEPT_PROPERTY = /^(direction|display|flex-(direction|wrap)|column-gap|list-style-type|text-align|margin-)/;
 const SIZE_ATTRIBUTES = ["width", "height", "nowrap", "cellpadding", "cellspacing", "border"];
-const LINK_COLOUR = "rgb(0, 0, 238)";
-/** A colour counts as black or as white if all its channels are beyond one of these. */
-const [BLACK_MAX, WHITE_MIN] = [56, 248];
+/** An invisible character behind formatted text. Browsers give typed text the format of the character before it. */
+export const FORMAT_END = "\ufeff";
 
 /**
  * @typedef {object} PastedLook
  * @property {string} lines the decorations of an element and of those around it
- * @property {string} background the colour behind its text; empty: that of the page
- * @property {boolean} isCellColoured whether that colour belongs to a table
+ * @property {boolean} isCellColoured whether the colour behind its text belongs to a table
  * @property {string[]} formats the names of the elements that its text needs
  * @property {Record<string, string>} text the styles of its text
  * @property {Record<string, string>} box its own styles
  */
-
-/** @param {string} colour @param {(channel: number) => boolean} test */
-function hasChannels(colour, test) {
-  return Boolean(/^rgba?\((\d+), (\d+), (\d+)/.exec(colour)?.slice(1).map(Number).every(test));
-}
 
 /** Return the styles that arrange an element. @param {HTMLElement} element @param {CSSStyleDeclaration} computed */
 function readBox(element, computed) {
@@ -50,19 +44,14 @@ function readBox(element, computed) {
  * Return how an element looks.
  * @param {HTMLElement} element
  * @param {PastedLook | undefined} outer
- * @param {string[]} pageColours
+ * @param {import("./pasted-colours.js").KeptColours} colours
  * @returns {PastedLook}
  */
-function readLook(element, outer, pageColours) {
+function readLook(element, outer, { colour, background, isFilled }) {
   const computed = getComputedStyle(element);
-  const { color, backgroundColor, fontFamily, textTransform, verticalAlign, whiteSpace } = computed;
-  const isBlank = (/** @type {string} */ one) => pageColours.includes(one) || hasChannels(one, (value) => value >= WHITE_MIN);
-  const isFilled = !/^rgba\(.*, 0\)$/.test(backgroundColor) && Boolean(outer?.background || !isBlank(backgroundColor));
-  const background = isFilled ? backgroundColor : (outer?.background ?? "");
+  const { fontFamily, textTransform, verticalAlign, whiteSpace } = computed;
   const isCellColoured = isFilled ? computed.display.startsWith("table") : Boolean(outer?.isCellColoured);
   const isLink = Boolean(element.closest("a[href]"));
-  // Ordinary text must follow the reader's colours, which may be dark.
-  const isOrdinary = isBlank(color) || hasChannels(color, (value) => value <= BLACK_MAX) || (isLink && color === LINK_COLOUR);
   const lines = [...new Set(`${outer?.lines ?? ""} ${computed.textDecorationLine}`.split(" "))].join(" ");
   const [isBold, isHeading] = [Number(computed.fontWeight) >= 600, element.closest("h1, h2, h3, h4, h5, h6, th")];
   const isShifted = (/** @type {string} */ name) =>
@@ -76,7 +65,7 @@ function readLook(element, outer, pageColours) {
     sup: isShifted("sup"),
   };
   const text = {
-    color: background || !isOrdinary ? color : "",
+    color: colour,
     "background-color": isCellColoured ? "" : background,
     "font-weight": isHeading && !isBold ? "normal" : "",
     "font-family": SYMBOL_FONT.test(fontFamily) ? fontFamily : "",
@@ -85,7 +74,7 @@ function readLook(element, outer, pageColours) {
   };
   const box = { ...readBox(element, computed), "background-color": isFilled && computed.display !== "inline" ? background : "" };
   const names = Object.entries(formats).flatMap(([name, isNeeded]) => (isNeeded ? name : []));
-  return { lines, background, isCellColoured, formats: names, text, box };
+  return { lines, isCellColoured, formats: names, text, box };
 }
 
 /** @param {HTMLElement} element @param {Record<string, string>} styles */
@@ -110,12 +99,15 @@ function formatText(node, { formats, text }) {
   }
 }
 
-/** Leave only emphasis, colours and arrangement in a document. @param {Document} page @param {string[]} pageColours */
-function removeFontsAndSizes(page, pageColours) {
+/** Leave only emphasis, colours and arrangement in a document. @param {Document} page */
+function removeFontsAndSizes(page) {
   /** All is read before anything is changed, so that the browser computes the styles only once. */
   const looks = /** @type {Map<HTMLElement | null, PastedLook>} */ (new Map());
   const elements = /** @type {NodeListOf<HTMLElement>} */ (page.body.querySelectorAll("*"));
-  for (const element of elements) looks.set(element, readLook(element, looks.get(element.parentElement), pageColours));
+  for (const [key, colours] of chooseColours(page).colours) {
+    const element = /** @type {HTMLElement} */ (key);
+    looks.set(element, readLook(element, looks.get(element.parentElement), colours));
+  }
   for (const element of elements) {
     const look = /** @type {PastedLook} */ (looks.get(element));
     const texts = [...element.childNodes].filter((node) => node.nodeType === Node.TEXT_NODE);
@@ -147,23 +139,29 @@ function trimMarkup(content) {
   }
 }
 
-/** Whether no text follows the last table of an element. @param {HTMLElement} content */
-function endsWithTable(content) {
-  const table = [...content.querySelectorAll("table:not(table *)")].at(-1);
-  if (!table) return false;
+/** Return the outermost element of a kind that no text follows. @param {HTMLElement} content @param {string} selector */
+function findAtEnd(content, selector) {
+  const last = [...content.querySelectorAll(`:is(${selector}):not(:is(${selector}) *)`)].at(-1);
+  if (!last) return undefined;
   const rest = new Range();
   rest.selectNodeContents(content);
-  rest.setStartAfter(table);
-  return !rest.toString().trim();
+  rest.setStartAfter(last);
+  return rest.toString().trim() ? undefined : last;
+}
+
+/** Give the cursor a place behind the last table, coloured box or formatted word. @param {HTMLElement} content */
+function endFormats(content) {
+  if (findAtEnd(content, "table, [style*=background]:not(span, a, code)")) {
+    content.appendChild(document.createElement("div")).append(document.createElement("br"));
+  } else findAtEnd(content, "span[style*=color], b, i, u, s, sub, sup, code")?.after(FORMAT_END);
 }
 
 /**
  * Return the clipboard's HTML as the children of an element, and the number of pictures whose data it does not have.
  * @param {DataTransfer} clipboard
  * @param {import("./simple-html.js").PartFinder} findPart
- * @param {string[]} pageColours those of the editor, which the browser adds to text that was copied in this page
  */
-export function readPastedHtml(clipboard, findPart, pageColours) {
+export function readPastedHtml(clipboard, findPart) {
   const markup = clipboard.getData("text/html");
   const parsed = parseHtml(markup);
   buildWordLists(parsed);
@@ -171,11 +169,10 @@ export function readPastedHtml(clipboard, findPart, pageColours) {
   let missing = 0;
   const content = readVisibleHtml(toHtml(parsed.documentElement), findPart, (page) => {
     missing = page.images.length;
-    removeFontsAndSizes(page, pageColours);
+    removeFontsAndSizes(page);
   });
   for (const picture of content.querySelectorAll("img:not([src])")) picture.remove();
   trimMarkup(content);
-  // Otherwise the user would go on writing in the last cell.
-  if (endsWithTable(content)) content.appendChild(document.createElement("div")).append(document.createElement("br"));
+  endFormats(content);
   return { content, missing: missing - content.querySelectorAll("img").length };
 }

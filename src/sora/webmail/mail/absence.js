@@ -2,18 +2,27 @@
 
 import { call } from "../jmap/connection.js";
 import { changed, state } from "../store.js";
+import { isPast } from "../times.js";
 import { onNews } from "./news.js";
 
-/** Return the answer that senders get while the user is away (RFC 8621 8), and remember whether they get it now. */
-export async function loadAbsence() {
-  const [answer] = await call(["VacationResponse/get", { ids: ["singleton"] }]);
-  const [stored] = answer.list;
-  const now = Date.now();
-  const hasBegun = !stored.fromDate || Date.parse(stored.fromDate) <= now;
-  const isOver = stored.toDate && Date.parse(stored.toDate) <= now;
-  state.isAway = stored.isEnabled && hasBegun && !isOver;
+export const GET_ABSENCE = ["VacationResponse/get", { ids: ["singleton"] }];
+
+/** Remember and return the automatic answer; `answer` is that of `GET_ABSENCE`. */
+export function learnAbsence(answer) {
+  [state.absence] = answer.list;
   changed();
-  return stored;
+  return state.absence;
+}
+
+export async function loadAbsence() {
+  return learnAbsence((await call(GET_ABSENCE))[0]);
+}
+
+/** Return whether senders get the answer now. @returns {"on" | "off" | "planned"} */
+export function findAbsenceState() {
+  const { isEnabled, fromDate, toDate } = state.absence ?? {};
+  if (!isEnabled || isPast(toDate)) return "off";
+  return !fromDate || isPast(fromDate) ? "on" : "planned";
 }
 
 onNews((states) => {

@@ -2,7 +2,7 @@
 
 import { state } from "../store.js";
 import { t } from "../texts/texts.js";
-import { listThread, listWholeThread } from "./emails.js";
+import { isDraft, listThread, listWholeThread } from "./emails.js";
 import { isPersonalAddress, makeOwnAddressTest } from "./identities.js";
 import { openMailbox } from "./mailboxes.js";
 import { mainConditions } from "./search.js";
@@ -91,6 +91,8 @@ export function omitTwins(emails) {
   return emails.filter((email) => isSent(email) === prefersSent || !emails.some((other) => areTwins(email, other)));
 }
 
+export const isUnread = (email) => !email.keywords.$seen && !isDraft(email);
+
 /** Return what a list tells of the conversation for which an Email stands. */
 export function summarize(email) {
   const members = listThread(email.threadId);
@@ -98,10 +100,10 @@ export function summarize(email) {
   const emails = members.length ? members : [email];
   return {
     count: (state.threads.get(email.threadId) ?? [email.id]).length - hidden,
-    isUnread: emails.some((one) => !one.keywords.$seen && !one.keywords.$draft),
+    isUnread: emails.some(isUnread),
     isFlagged: emails.some((one) => one.keywords.$flagged),
     isAnswered: Boolean(email.keywords.$answered),
-    hasDraft: emails.some((one) => one.keywords.$draft),
+    hasDraft: emails.some(isDraft),
     emails,
     people: listPeople(emails, email),
   };
@@ -109,6 +111,7 @@ export function summarize(email) {
 
 /** Return the preview without the marks of quotations, which it has if a message only quotes, or is old. */
 export function shortPreview(email) {
+  if (email.preview === email.subject) return "";
   return (email.preview ?? "").replace(/(^|\s)>[>\s]*/g, "$1");
 }
 

@@ -37,6 +37,7 @@ const BODY_PROPERTIES = [
   "htmlBody",
   "attachments",
   "bodyValues",
+  "header:Content-Type:asRaw",
   "header:List-Unsubscribe:asURLs",
   "header:List-Unsubscribe-Post:asText",
   "header:List-Id:asText",
@@ -109,6 +110,24 @@ export function listThread(threadId) {
   const all = listWholeThread(threadId);
   const shown = all.filter((email) => isShownIn(email, inMailbox));
   return shown.length ? shown : all;
+}
+
+export const isDraftsMailbox = (id) => state.mailboxes.get(id)?.role === "drafts";
+
+/** Whether an Email is unfinished. Some programs save their drafts without the keyword. */
+export function isDraft(email) {
+  return Boolean(email.keywords.$draft) || Object.keys(email.mailboxIds).every(isDraftsMailbox);
+}
+
+/** Whether a loaded Email is a delivery report or a read receipt (RFC 6522). */
+export function isReport(email) {
+  return /^\s*multipart\/report\b/i.test(email["header:Content-Type:asRaw"] ?? "");
+}
+
+/** Return the Email that an answer to a conversation is for: the last one, but a report only if there is nothing else. */
+export function findEmailToAnswer(threadId) {
+  const emails = listThread(threadId).filter((email) => !isDraft(email));
+  return emails.findLast((email) => !isReport(email)) ?? emails.at(-1);
 }
 
 /** Whether the texts of all Emails of a conversation are there. */

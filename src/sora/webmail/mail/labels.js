@@ -108,13 +108,13 @@ export function writeLabelSearch({ keyword, name }) {
 }
 
 /** Return the label with a name, which is added to the list if it is not there. @returns {Promise<Label>} */
-export async function provideLabel(name) {
+export async function provideLabel(name, hue = 0) {
   await card.change((entries) => {
     if (findLabel(name)) return {};
     // A label that was renamed keeps its keyword.
     let keyword = chooseKeyword(name);
     for (let number = 2; Object.hasOwn(entries, keyword); number += 1) keyword = `${encodeName(name)}_${number}`;
-    return { [keyword]: { name, hue: HUES[(Object.keys(entries).length * 3 + 5) % HUES.length] } };
+    return { [keyword]: { name, hue: hue || HUES[(Object.keys(entries).length * 3 + 5) % HUES.length] } };
   });
   return findLabel(name);
 }

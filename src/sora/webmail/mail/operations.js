@@ -17,6 +17,8 @@ const RESTORED_MAX = 200; // Emails that one request brings back: it costs the s
 
 /** The colour that Apple Mail gives a star (RFC 9979). It would come back with the next star. */
 const STAR_COLOURS = ["$mailflagbit0", "$mailflagbit1", "$mailflagbit2"];
+/** The keywords for spam and for its opposite: the registered ones, and Thunderbird's. */
+const SPAM_KEYWORDS = [["$junk", "$notjunk"], ["junk", "nonjunk"]];
 
 /** Return the operation that sets a keyword or takes it away, where the user may. @returns {Operation} */
 export function marking(keyword, isSet) {
@@ -37,12 +39,21 @@ export function marking(keyword, isSet) {
 export function moving(source, target) {
   const makeChange = (email) => {
     const left = listLeft(email, source).map((id) => [id, null]);
-    return { mailboxIds: { ...Object.fromEntries(left), [target.id]: true } };
+    return { mailboxIds: { ...Object.fromEntries(left), [target.id]: true }, ...reviseSpamKeywords(email, source, target) };
   };
   return async (emails, undoSteps) => {
     if (emails.every(({ id }) => accountOf(id) === accountOf(target.id))) await patchEmails(emails, makeChange, undoSteps);
     else for (const part of splitForCalls(emails)) await moveToOtherAccount(part, source, target, undoSteps);
   };
+}
+
+/** Return the change of the keywords that contradict a move into or out of the spam folder. */
+function reviseSpamKeywords(email, source, target) {
+  const isSpam = target.role === "junk";
+  if (!isSpam && (source?.role !== "junk" || target.role === "trash")) return {};
+  const pairs = SPAM_KEYWORDS.map((pair) => (isSpam ? pair.toReversed() : pair)).filter(([wrong]) => email.keywords?.[wrong]);
+  if (!pairs.length || !hasRight(email, "maySetKeywords") || !target.myRights.maySetKeywords) return {};
+  return { keywords: Object.fromEntries(pairs.flatMap(([wrong, right]) => [[wrong, null], [right, true]])) };
 }
 
 function listLeft(email, source) {

@@ -2,12 +2,12 @@
 
 import { changeObjects, MethodError } from "../jmap/connection.js";
 import { html, nothing } from "../templates.js";
-import { loadAbsence } from "../mail/absence.js";
+import { findAbsenceState, GET_ABSENCE, learnAbsence, loadAbsence } from "../mail/absence.js";
 import { describeFailure } from "../mail/changes.js";
 import { notify } from "../notices.js";
 import { changed } from "../store.js";
 import { t } from "../texts/texts.js";
-import { toMoment } from "../times.js";
+import { findEarliestEnd, isPast, mediumDate, toDay, toMoment } from "../times.js";
 import { Source } from "./section.js";
 
 /**
@@ -26,18 +26,14 @@ let edited = null;
 let failure = "";
 let isBusy = false;
 
-/** Return the local day of a moment. @param {Date} date */
-function toDay(date) {
-  return new Date(date.getTime() - date.getTimezoneOffset() * 60_000).toISOString().slice(0, 10);
-}
-
-/** @returns {Absence} */
+/** An absence that has ended is off, and its dates must not limit the next one. @returns {Absence} */
 function toForm(stored) {
+  if (isPast(stored.toDate)) return toForm({ ...stored, isEnabled: false, fromDate: null, toDate: null });
   return {
     isOn: stored.isEnabled,
-    first: stored.fromDate ? toDay(new Date(stored.fromDate)) : "",
+    first: stored.fromDate ? toDay(stored.fromDate) : "",
     // It ends when the day after the last one begins.
-    last: stored.toDate ? toDay(new Date(Date.parse(stored.toDate) - 1)) : "",
+    last: stored.toDate ? toDay(Date.parse(stored.toDate) - 1) : "",
     subject: stored.subject ?? "",
     text: stored.textBody ?? "",
   };
@@ -46,7 +42,7 @@ function toForm(stored) {
 /** Return what has to be changed: another program may have set times that the form does not show. */
 function findChanges(stored, form) {
   const before = toForm(stored);
-  const patch = { isEnabled: form.isOn };
+  const patch = { isEnabled: form.isOn, ...(isPast(stored.toDate) && { fromDate: null, toDate: null }) };
   if (form.first !== before.first) patch.fromDate = form.first ? toMoment(form.first) : null;
   if (form.last !== before.last) patch.toDate = form.last ? toMoment(form.last, 1) : null;
   if (form.subject !== before.subject) patch.subject = form.subject || null;
@@ -66,10 +62,12 @@ async function save(event) {
   failure = "";
   changed();
   try {
-    await changeObjects(["VacationResponse/set", { update: { singleton: findChanges(source.value, form) } }]);
-    await source.load();
+    const update = { singleton: findChanges(source.value, form) };
+    const [, answer] = await changeObjects(["VacationResponse/set", { update }], GET_ABSENCE);
+    source.value = learnAbsence(answer);
     edited = null;
-    notify({ text: t(form.isOn ? "absence.on" : "absence.off") });
+    const { fromDate } = source.value;
+    notify({ text: t(`absence.${findAbsenceState()}`, { date: fromDate ? mediumDate(fromDate) : "" }) });
   } catch (error) {
     failure = describeProblem(error);
   }
@@ -79,25 +77,28 @@ async function save(event) {
 
 function view(stored) {
   const form = edited ?? toForm(stored);
+  const earliestEnd = form.isOn ? findEarliestEnd(form.first) : nothing;
+  const hasEnded = stored.isEnabled && isPast(stored.toDate);
   const edit = (event) => {
     const { name, type, checked, value } = event.target;
-    edited = { ...form, [name]: type === "checkbox" ? checked : value };
+    edited = { ...form, ...edited, [name]: type === "checkbox" ? checked : value };
     changed();
   };
   return html`<form class="lines" @input=${edit} @submit=${save}>
     <p class="about">${t("absence.about")}</p>
+    ${hasEnded ? html`<p>${t("absence.ended", { date: mediumDate(stored.toDate) })}</p>` : nothing}
     <label class="choice"><input type="checkbox" name="isOn" .checked=${form.isOn}> ${t("absence.answer")}</label>
     <div class="beside">
       <label>${t("absence.first")}<input type="date" name="first" .value=${form.first}></label>
-      <label>${t("absence.last")}<input type="date" name="last" min=${form.first || nothing} .value=${form.last}></label>
+      <label>${t("absence.last")}<input type="date" name="last" min=${earliestEnd} .value=${form.last}></label>
     </div>
     <label>
       ${t("write.subject")}
-      <input name="subject" dir="auto" maxlength="500" placeholder=${t("absence.subject-hint")} .value=${form.subject}>
+      <input name="subject" dir="auto" placeholder=${t("absence.subject-hint")} .value=${form.subject}>
     </label>
     <label>
       ${t("write.text")}
-      <textarea name="text" dir="auto" rows="8" maxlength="16000" ?required=${form.isOn} .value=${form.text}></textarea>
+      <textarea name="text" dir="auto" rows="8" ?required=${form.isOn} .value=${form.text}></textarea>
     </label>
     ${failure ? html`<p class="complaint" role="alert">${failure}</p>` : nothing}
     <div class="buttons"><button class="primary" ?disabled=${isBusy}>${t("settings.save")}</button></div>

@@ -86,7 +86,8 @@ async function signOutDevice(id) {
 }
 
 function passwordForm() {
-  if (!capability(ACCOUNT).mayChangePassword) return nothing;
+  const { mayChangePassword, minPasswordLength: count } = capability(ACCOUNT);
+  if (!mayChangePassword) return nothing;
   return html`<form class="card lines" aria-labelledby="change-password" @submit=${changePassword}>
     <h3 id="change-password">${t("access.password")}</h3>
     <label>
@@ -94,7 +95,8 @@ function passwordForm() {
     </label>
     <div class="beside">
       <label>
-        ${t("access.new")}<input name="wanted" type="password" autocomplete="new-password" minlength="8" required>
+        ${t("access.new")}<input name="wanted" type="password" autocomplete="new-password" minlength=${count} required
+          placeholder=${t("password.rule", { count })}>
       </label>
       <label>${t("access.repeat")}<input name="repeated" type="password" autocomplete="new-password" required></label>
     </div>
@@ -137,7 +139,7 @@ function appPasswords(passwords) {
     </ul>
     ${mayCreate
       ? html`<form class="inline" @submit=${makePassword}>
-          <input name="name" required maxlength="100" autocomplete="off" aria-label=${t("access.program")}
+          <input name="name" required autocomplete="off" aria-label=${t("access.program")}
             placeholder=${t("access.program")}>
           <button class="primary">${t("access.make")}</button>
         </form>`

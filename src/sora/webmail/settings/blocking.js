@@ -45,3 +45,12 @@ export async function blockSender(email, isBlocked = true) {
     notify({ text: describeFailure(error) });
   }
 }
+
+/** Add to the notice about mail that has left the spam folder that its sender is still blocked. */
+export async function mentionBlock(emails, notice) {
+  const { own, blocked } = await readScripts();
+  const email = emails.find((one) => blocked.senders.includes(one.from?.[0]?.email.toLowerCase()));
+  if (!email || !own.isActive || (state.notice && state.notice !== notice)) return;
+  const text = `${notice.text} ${t("blocking.done", { address: email.from[0].email })}`;
+  notify({ text, label: t("blocking.unblock"), act: () => blockSender(email, false), isLasting: true });
+}

@@ -7,7 +7,7 @@ import { synchronize } from "../mail/live.js";
 import { changed, state } from "../store.js";
 import { t } from "../texts/texts.js";
 import { mediumDate } from "../times.js";
-import { attempt, Source } from "./section.js";
+import { attempt, awaitReload, Source } from "./section.js";
 
 const PAGE = 500; // messages that are read first, and with each "More"
 
@@ -43,7 +43,7 @@ async function restoreEmails() {
 
 async function restoreMailbox({ id, name }) {
   await attempt(() => changeObjects(["DeletedMailbox/restore", { ids: [id] }]), t("deleted.mailbox-restored", { name }));
-  await Promise.all([source.load(), loadMailboxes()]);
+  await Promise.all([source.load(), awaitReload(loadMailboxes())]);
 }
 
 function toggle(id, isChosen) {

@@ -30,11 +30,13 @@ let storing = Promise.resolve(true);
 
 /** Show rules at once, store them, and return whether that was done. */
 function store(rules, also, activates) {
-  const { blocked } = source.value;
+  const before = source.value;
+  const { blocked } = before;
   source.value = { ...source.value, rules, also };
   changed();
   storing = storing.then(async () => {
     const isDone = await attempt(() => storeRules({ ...source.value, blocked }, rules, also, activates), t("settings.saved"));
+    if (!isDone) source.value = before;
     await source.load();
     return isDone;
   });

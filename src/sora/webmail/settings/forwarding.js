@@ -34,10 +34,9 @@ async function save(event) {
       changed();
       return;
     }
-    await call(["Forward/change", { targets, keepCopy: form.keepCopy }]);
-    await source.load();
+    [source.value] = await call(["Forward/change", { targets, keepCopy: form.keepCopy }]);
     edited = null;
-    notify({ text: t(targets.length ? "forwarding.on" : "forwarding.off") });
+    notify({ text: t(source.value.targets.length ? "forwarding.on" : "forwarding.off") });
   } catch (error) {
     const isRefused = error instanceof MethodError && ["forbidden", "invalidArguments"].includes(error.type);
     failure = isRefused ? t("forwarding.refused", { reason: error.message }) : describeFailure(error);
@@ -50,7 +49,7 @@ function view(stored) {
   const isLocked = stored.permitted === "never";
   const edit = (event) => {
     const { name, type, checked, value } = event.target;
-    edited = { ...form, [name]: type === "checkbox" ? checked : value };
+    edited = { ...form, ...edited, [name]: type === "checkbox" ? checked : value };
     changed();
   };
   return html`<form class="lines" @input=${edit} @submit=${save}>

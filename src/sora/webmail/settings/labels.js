@@ -21,10 +21,7 @@ function editLabel(label) {
     event.preventDefault();
     const [name, hue] = [event.target.elements.name.value.trim(), Number(event.target.elements.hue.value)];
     closeDialog();
-    attempt(async () => {
-      const { keyword, hue: usual } = label ?? (await provideLabel(name));
-      await storeLabel(keyword, { name, hue: hue || usual });
-    });
+    attempt(() => (label ? storeLabel(label.keyword, { name, hue: hue || label.hue }) : provideLabel(name, hue)));
   };
   const colour = (hue, at) => html`<input type="radio" name="hue" value=${hue} .checked=${hue === label?.hue}
     .style=${`--hue: ${hue}`} aria-label=${t("labels.colour-number", { number: at + 1 })}>`;

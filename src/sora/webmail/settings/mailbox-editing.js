@@ -1,27 +1,22 @@
 // Creates, renames, moves and deletes mailboxes.
 
 import { accountOf, changeObjects } from "../jmap/connection.js";
-import { html } from "../templates.js";
+import { html, nothing } from "../templates.js";
+import { describeFailure } from "../mail/changes.js";
 import { isOfOthers, listAllMailboxes, loadMailboxes, mailboxLabel } from "../mail/mailboxes.js";
 import { notify, offerUndo } from "../notices.js";
+import { changed } from "../store.js";
 import { t } from "../texts/texts.js";
 import { askToConfirm } from "../views/confirm.js";
 import { closeDialog, dialog, openDialog } from "../views/dialog.js";
-import { attempt } from "./section.js";
+import { attempt, awaitReload } from "./section.js";
 
 /** @typedef {import("../jmap/types.js").Mailbox} Mailbox */
 
 /** Change properties of a mailbox. @param {Mailbox} mailbox @param {object} patch */
 export async function changeMailbox(mailbox, patch) {
-  const isDone = await attempt(() => changeObjects(["Mailbox/set", { update: { [mailbox.id]: patch } }]));
-  await loadMailboxes();
-  return isDone;
-}
-
-async function createMailbox(value) {
-  const isDone = await attempt(() => changeObjects(["Mailbox/set", { create: { new: { ...value, isSubscribed: true } } }]));
-  await loadMailboxes();
-  return isDone;
+  await attempt(() => changeObjects(["Mailbox/set", { update: { [mailbox.id]: patch } }]));
+  await awaitReload(loadMailboxes());
 }
 
 /** Return the mailboxes below which one can be: not below itself. @param {Mailbox | null} mailbox */
@@ -37,16 +32,21 @@ function listParents(mailbox) {
 /** Ask for the name and place of a mailbox; null: of a new one, which is proposed below `above`. */
 export function editMailbox(mailbox, above = null) {
   const parentId = mailbox ? mailbox.parentId : above?.id;
+  let failure = "";
   const submit = async (event) => {
     event.preventDefault();
     const { name, parent } = Object.fromEntries(new FormData(event.target));
     const value = { name: String(name).trim(), parentId: parent || null };
-    if (await (mailbox ? changeMailbox(mailbox, value) : createMailbox(value))) closeDialog();
+    const change = mailbox ? { update: { [mailbox.id]: value } } : { create: { new: { ...value, isSubscribed: true } } };
+    failure = await changeObjects(["Mailbox/set", change]).then(() => "", describeFailure);
+    await awaitReload(loadMailboxes());
+    if (failure) changed();
+    else closeDialog();
   };
-  const content = html`<form class="lines" @submit=${submit}>
+  const content = () => html`<form class="lines" @submit=${submit}>
     <label>
       ${t("mailboxes.name")}
-      <input name="name" required autofocus autocomplete="off" dir="auto" maxlength="200" pattern="[^\\/]*\\S[^\\/]*"
+      <input name="name" required autofocus autocomplete="off" dir="auto" pattern="[^\\/]*\\S[^\\/]*"
         title=${t("mailboxes.name-hint")} .defaultValue=${mailbox?.name ?? ""}>
     </label>
     <label>
@@ -58,9 +58,10 @@ export function editMailbox(mailbox, above = null) {
         )}
       </select>
     </label>
+    ${failure ? html`<p class="complaint" role="alert">${failure}</p>` : nothing}
     <div class="buttons"><button class="primary">${t("settings.save")}</button></div>
   </form>`;
-  openDialog(() => dialog(t(mailbox ? "mailboxes.edit" : "mailboxes.add"), content));
+  openDialog(() => dialog(t(mailbox ? "mailboxes.edit" : "mailboxes.add"), content()));
 }
 
 /** Delete a mailbox with its messages, after a question; the owner can bring both back. @param {Mailbox} mailbox */
@@ -71,11 +72,11 @@ export async function deleteMailbox(mailbox) {
   if (await attempt(() => changeObjects(["Mailbox/set", change]))) {
     const undo = async () => {
       await attempt(() => changeObjects(["DeletedMailbox/restore", { ids: [mailbox.id] }]));
-      await loadMailboxes();
+      await awaitReload(loadMailboxes());
     };
     const text = t("mailboxes.deleted", { name: mailbox.name });
     if (isOfOthers(mailbox)) notify({ text });
     else offerUndo(text, undo);
   }
-  await loadMailboxes();
+  await awaitReload(loadMailboxes());
 }

@@ -8,7 +8,7 @@ import { changed } from "../store.js";
 import { t } from "../texts/texts.js";
 import { askToConfirm } from "../views/confirm.js";
 import { icon } from "../views/icons.js";
-import { attempt } from "./section.js";
+import { attempt, awaitReload } from "./section.js";
 import { isSignatureEdited, readSignature, signatureEditor } from "./signature-editor.js";
 
 /** Whether the form for a further name is open. */
@@ -25,7 +25,7 @@ async function save(event, identity) {
   const patch = { name: readForm(form).name, ...(isSignatureEdited(form) ? readSignature(form) : {}) };
   await attempt(async () => {
     await changeObjects(["Identity/set", { update: { [identity.id]: patch } }]);
-    await loadIdentities();
+    await awaitReload(loadIdentities());
   }, t("settings.saved"));
 }
 
@@ -36,7 +36,7 @@ async function add(event) {
   const identity = { ...readForm(form), ...readSignature(form) };
   isAdding = !(await attempt(async () => {
     await changeObjects(["Identity/set", { create: { new: identity } }]);
-    await loadIdentities();
+    await awaitReload(loadIdentities());
   }, t("settings.saved")));
   changed();
 }
@@ -45,7 +45,7 @@ async function remove(identity) {
   if (!(await askToConfirm(t("names.confirm-remove", { address: identity.email }), t("action.delete")))) return;
   await attempt(async () => {
     await changeObjects(["Identity/set", { destroy: [identity.id] }]);
-    await loadIdentities();
+    await awaitReload(loadIdentities());
   });
 }
 

@@ -14,7 +14,7 @@ import { html, nothing } from "../templates.js";
 import { t } from "../texts/texts.js";
 import { closeDialog, dialog, openDialog } from "../views/dialog.js";
 import { findSendTime } from "../writing/sending.js";
-import { countKilobytes } from "./rules.js";
+import { bracketListId, countKilobytes } from "./rules.js";
 
 const LIST_ID = "header:List-Id:asText:all";
 /** The properties of an Email that each part of a condition needs. */
@@ -27,6 +27,7 @@ function meetsCondition(email, { part, test, value }) {
   const write = (one) => (typeof one === "string" ? one : test === "is" || !one.name ? one.email : `${one.name} <${one.email}>`);
   const fold = (text) => text.normalize().toLowerCase();
   const texts = PROPERTIES[part].flatMap((name) => email[name] ?? []).map((one) => fold(write(one)).trim());
+  if (test === "is" && part === "list" && texts.some((text) => text.includes(fold(bracketListId(value))))) return true;
   if (test === "is") return texts.includes(fold(value));
   return texts.some((text) => text.includes(fold(value))) === (test === "contains");
 }

@@ -52,6 +52,8 @@ export function countKilobytes(megabytes) {
   return Math.round(Number(megabytes) * KILOBYTES);
 }
 
+export const bracketListId = (text) => `<${text.replace(/^<|>$/g, "")}>`;
+
 /** Return a text as Sieve writes it. Control characters, which no header field contains, become spaces. */
 function quote(text) {
   return `"${text.replace(/[\x00-\x1f\x7f]+/g, " ").replace(/["\\]/g, "\\$&")}"`;
@@ -88,6 +90,11 @@ class ScriptWriter {
     const comparator = isForeign ? ` :comparator "i;unicode-casemap"` : "";
     const isAddress = test === "is" && (part === "from" || part === "to");
     const values = Array.isArray(value) ? `[${value.map(quote).join(", ")}]` : quote(value);
+    if (part === "list" && test === "is") {
+      // The identifier stands in angle brackets, behind an optional name (RFC 2919).
+      const compare = (type, text) => `header :${type}${comparator} ${HEADERS.list} ${quote(text)}`;
+      return `anyof (${compare("is", value)}, ${compare("contains", bracketListId(value))})`;
+    }
     const found = `${isAddress ? "address" : "header"} :${test === "is" ? "is" : "contains"}${comparator}`;
     return `${test === "lacks" ? "not " : ""}${found} ${HEADERS[part]} ${values}`;
   }

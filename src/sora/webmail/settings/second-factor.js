@@ -18,15 +18,18 @@ let failure = "";
 /** Run a request, and read the list again. The server demands a recent sign-in for changes. */
 async function run(request) {
   failure = "";
+  let isDone = false;
   try {
     await request();
+    isDone = true;
     listed = await requests.send("list-factors");
   } catch (error) {
     if (error.code === "SignInTooOld" || error.status === 401) {
       offer = null;
       askForSignIn(error.code === "SignInTooOld" ? t("factor.sign-in-again") : "");
     } else {
-      failure = describeStepFailure(error, "");
+      const reason = describeStepFailure(error, "");
+      failure = isDone ? t("error.not-reloaded", { reason }) : reason;
     }
   }
   changed();

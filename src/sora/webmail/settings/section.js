@@ -31,14 +31,15 @@ export class Source {
     changed();
   }
 
-  /** Return what a function draws of the value, or why there is none. @param {(value: any) => unknown} draw */
+  /** Return what a function draws of the value, and why it is missing or old. @param {(value: any) => unknown} draw */
   show(draw) {
-    if (this.value !== undefined) return draw(this.value);
-    if (!this.failure) return html`<p class="about" aria-busy="true">${t("settings.loading")}</p>`;
-    return html`<p class="complaint" role="alert">
-      ${this.failure}
+    const hasValue = this.value !== undefined;
+    if (!hasValue && !this.failure) return html`<p class="about" aria-busy="true">${t("settings.loading")}</p>`;
+    const failure = html`<p class="complaint" role="alert">
+      ${hasValue ? t("error.not-reloaded", { reason: this.failure }) : this.failure}
       <button type="button" class="named" @click=${() => this.load()}>${t("retry")}</button>
     </p>`;
+    return html`${this.failure && failure}${hasValue ? draw(this.value) : ""}`;
   }
 }
 
@@ -58,3 +59,6 @@ export async function attempt(act, text) {
   if (text) notify({ text });
   return true;
 }
+
+/** Wait for the reading that follows a change. If it fails, the change is still made, and the next news shows it. */
+export const awaitReload = (reading) => reading.catch(() => {});

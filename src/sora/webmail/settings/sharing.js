@@ -8,6 +8,7 @@ import { changed, state } from "../store.js";
 import { t } from "../texts/texts.js";
 import { dialog, openDialog } from "../views/dialog.js";
 import { icon } from "../views/icons.js";
+import { awaitReload } from "./section.js";
 
 const PAUSE = 200; // milliseconds without a key until people are searched
 const FOUND_MAX = 6;
@@ -104,7 +105,7 @@ class SharingDialog {
     // A patch of one member leaves what others change meanwhile, but needs a property that is not null.
     const patch = this.mailbox?.shareWith ? { [`shareWith/${id}`]: rights } : { shareWith: rights && { [id]: rights } };
     await changeObjects(["Mailbox/set", { update: { [this.mailboxId]: patch } }]);
-    await loadMailboxes();
+    await awaitReload(loadMailboxes());
   }
 
   drawShare([id, rights]) {

@@ -2,6 +2,7 @@
 
 import { toText } from "../content/html-to-text.js";
 import { parseHtml, prepareParser, toHtml } from "../content/parse-html.js";
+import { chooseColours } from "../content/pasted-colours.js";
 import { restorePictures } from "../content/simple-html.js";
 import { readVisibleHtml } from "../content/visible-html.js";
 import { html, ref } from "../templates.js";
@@ -54,12 +55,21 @@ function insertPicture(field, file) {
   reader.readAsDataURL(file);
 }
 
+/** A signature keeps its design, unless that was made for a dark page. */
+function removeDarkColours(page) {
+  const { colours, isDark } = chooseColours(page);
+  for (const [element, { colour, background, isFilled }] of isDark ? colours : []) {
+    for (const name of ["color", "bgcolor"]) element.removeAttribute(name);
+    Object.assign(element.style, { color: colour, backgroundColor: isFilled ? background : "" });
+  }
+}
+
 function paste(event) {
   const { clipboardData, currentTarget } = event;
   const [markup, [file]] = [clipboardData.getData("text/html"), clipboardData.files];
   if (!markup && !file) return;
   event.preventDefault();
-  const pasted = readMarkup(markup);
+  const pasted = readVisibleHtml(markup, () => undefined, removeDarkColours);
   if (file && !pasted.textContent.trim()) insertPicture(currentTarget, file);
   else insertNodes(currentTarget, ...pasted.childNodes);
 }

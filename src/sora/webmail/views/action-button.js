@@ -28,3 +28,14 @@ export function actionButton(name, { isNamed = false, email } = {}) {
     ${action.icon ? icon(action.icon) : nothing}<span class=${isNamed ? "" : "spoken"}>${text}</span>
   </button>`;
 }
+
+/** Return the items of a menu for those of some actions that are possible. */
+export function listActionItems(names, email) {
+  const actions = names.map(findAction).filter((action) => isPossible(action, email));
+  return actions.map((one) => ({
+    text: t(`action.${one.name}`),
+    icon: one.icon,
+    isOn: one.isOn?.(email),
+    act: () => one.run(email),
+  }));
+}

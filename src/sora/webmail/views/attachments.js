@@ -2,6 +2,7 @@
 
 import { isPicture } from "../content/message-parts.js";
 import { listContentIds } from "../content/content-ids.js";
+import { saveFile } from "../download.js";
 import { ask, call, MethodError } from "../jmap/connection.js";
 import { html, nothing } from "../templates.js";
 import { describeFailure } from "../mail/changes.js";
@@ -22,7 +23,6 @@ import { messageContent } from "./message-content.js";
 const THUMBNAIL_MAX = 10_000_000; // octets of a picture that is shown small
 const SUBJECTS_MAX = 20; // attached messages that are named after their subjects
 const SHOWN_MAX = 8; // attachments that are shown at first
-const ARCHIVE_LIFETIME = 60_000; // milliseconds
 /** What parts without a name are called, and the extension of their files, by their types. */
 const KINDS = [
   [/^application\/pgp-signature$/, "signature", "asc"],
@@ -152,10 +152,8 @@ async function saveAll(email, parts) {
       if (!answer.ok) throw new Error(t("error.notFound"));
       files.push({ name: nameAttachment(part).file, octets: new Uint8Array(await answer.arrayBuffer()) });
     }
-    const href = URL.createObjectURL(makeZip(files, new Date(email.receivedAt ?? Date.now())));
-    const download = `${email.subject?.slice(0, 100) || t("attachment.unnamed")}.zip`;
-    Object.assign(document.createElement("a"), { href, download }).click();
-    setTimeout(() => URL.revokeObjectURL(href), ARCHIVE_LIFETIME);
+    const name = `${email.subject?.slice(0, 100) || t("attachment.unnamed")}.zip`;
+    saveFile(makeZip(files, new Date(email.receivedAt ?? Date.now())), name);
   } catch (error) {
     notify({ text: describeFailure(error) });
   }

@@ -4,25 +4,29 @@ import { findAction } from "../actions/actions.js";
 import { markEmails } from "../actions/marking.js";
 import { html, nothing, repeat } from "../templates.js";
 import { describeFailure } from "../mail/changes.js";
-import { areTwins, findOpenRow, joinNames, omitTwins } from "../mail/conversations.js";
-import { listThread, isThreadLoaded, loadThread } from "../mail/emails.js";
+import { areTwins, findOpenRow, isUnread, joinNames, omitTwins } from "../mail/conversations.js";
+import { findEmailToAnswer, isDraft, isThreadLoaded, listThread, loadThread } from "../mail/emails.js";
 import { showsConversations } from "../mail/list-options.js";
 import { mailboxName, openMailbox } from "../mail/mailboxes.js";
 import { loadSnippets } from "../mail/snippets.js";
 import { announce } from "../notices.js";
 import { onRoute } from "../routes.js";
 import { areShortcutsOn } from "../shortcuts.js";
-import { afterDrawing, changed, onChange, state } from "../store.js";
+import { afterDrawing, changed, drawNow, onChange, state } from "../store.js";
 import { t } from "../texts/texts.js";
-import { actionButton } from "./action-button.js";
+import { actionButton, listActionItems } from "./action-button.js";
 import { composer, isBelowConversation } from "./composer.js";
+import { dropMenu } from "./drop-menu.js";
 import { focusConversation } from "./focus.js";
 import { icon } from "./icons.js";
 import { conversationLabels } from "./labels.js";
+import { prepareTextForms } from "./message-content.js";
 import { message } from "./message.js";
 import { isInSight } from "./sight.js";
 
-const ACTIONS = ["archive", "not-junk", "junk", "delete", "destroy", "move", "label", "mark-unread", "star"];
+const ACTIONS = ["archive", "not-junk", "junk", "delete", "destroy", "move", "label", "mark-read", "mark-unread", "star"];
+/** The actions that a narrow reader has in a menu; layout.css hides their buttons. */
+const MENU_ACTIONS = ["junk", "move", "label", "mark-read", "mark-unread", "star", "previous", "next"];
 const FOLDED_MAX = 4; // messages in a row that are shown folded; of more, only the first and the last one are
 const LOOK = 250; // milliseconds between two looks at unread messages, which a changing layout can bring into sight
 
@@ -47,6 +51,17 @@ function remember(thread) {
 let shown = remember("");
 let lookTimer = 0;
 let wasOnline = true;
+let isPrinting = false;
+
+/** Paper gets all messages, also the folded ones. The browser does not wait for the next frame. */
+function setPrinting(isOn) {
+  isPrinting = isOn;
+  changed();
+  drawNow();
+}
+
+addEventListener("beforeprint", () => setPrinting(true));
+addEventListener("afterprint", () => setPrinting(false));
 
 onRoute((route) => {
   if (route.thread === shown.thread) return;
@@ -61,7 +76,7 @@ onRoute((route) => {
 function markSeen() {
   clearTimeout(lookTimer);
   const { thread, unseen } = shown;
-  if (!unseen.size || document.hidden || !state.isOnline) return;
+  if (!unseen.size || document.hidden || !state.isOnline || isPrinting) return;
   const emails = listThread(thread);
   const isSeen = (email) => emails.some((one) => (one === email || areTwins(one, email)) && isInSight(one.id));
   const seen = emails.filter((email) => unseen.has(email.id) && (email.keywords.$seen || isSeen(email)));
@@ -111,6 +126,7 @@ async function load(opened) {
     if (!email.keywords.$seen) opened.unseen.add(email.id);
   }
   if (isFirst && emails.length) announce(`${joinNames(emails.at(-1).from ?? []) || t("nobody")}: ${findOpenSubject()}`);
+  prepareTextForms(emails.filter((email) => !opened.unfolded.has(email.id)));
   if (isFirst) afterDrawing(revealUnread);
   if (isFirst && state.route.page === "search" && emails.length > 1) unfoldMatches(opened, emails);
   changed();
@@ -160,8 +176,8 @@ function isBeingWritten(email) {
 }
 
 /** Return the buttons that answer the last message. */
-function answerButtons(emails) {
-  const email = emails.findLast((one) => !one.keywords.$draft);
+function answerButtons(thread) {
+  const email = findEmailToAnswer(thread);
   if (!email?.bodyValues || isBelowConversation()) return nothing;
   const hasOthers = (email.to?.length ?? 0) + (email.cc?.length ?? 0) > 1;
   const names = ["reply", "reply-author", ...(hasOthers ? ["reply-all"] : []), "forward"];
@@ -170,9 +186,10 @@ function answerButtons(emails) {
 
 /** Return the Emails of a conversation, with a list in the place of each long run of folded ones. */
 function gatherFolded(emails) {
+  if (isPrinting) return emails;
   const runs = [[]];
   for (const email of emails) {
-    if (shown.unfolded.has(email.id) || shown.listed.has(email.id) || email.keywords.$draft) runs.push([email], []);
+    if (shown.unfolded.has(email.id) || shown.listed.has(email.id) || isDraft(email) || isUnread(email)) runs.push([email], []);
     else runs.at(-1).push(email);
   }
   return runs.flatMap((run) => (run.length > FOLDED_MAX ? [run[0], run.slice(1, -1), run.at(-1)] : run));
@@ -187,6 +204,35 @@ function gatheredButton(emails) {
   return html`<button type="button" class="gathered" aria-expanded="false" @click=${list}>
     <span>${t("reader.more", { count: emails.length })}</span>
   </button>`;
+}
+
+/** Return the button that counts the unread messages of a conversation, and leads to the first one. */
+function unreadButton(emails) {
+  const unread = emails.filter(isUnread);
+  if (!unread.length || emails.length < 2 || isBelowConversation()) return nothing;
+  const reveal = () => {
+    for (const ids of [shown.unfolded, shown.unseen]) ids.add(unread[0].id);
+    afterDrawing(() => document.querySelector(".message.unseen")?.scrollIntoView({ block: "start" }));
+  };
+  return html`<button type="button" class="primary to-unread" @click=${reveal}>
+    ${icon("unread")}${t("reader.unseen", { number: unread.length })}
+  </button>`;
+}
+
+/** Return the bar of the open conversation. It never acts on the selected rows, which have their own. */
+function actionBar(threadId) {
+  const email = { threadId };
+  return html`<div class="bar">
+    ${actionButton("back")}${ACTIONS.map((name) => actionButton(name, { email }))}
+    <span class="space"></span>
+    ${actionButton("previous")}${actionButton("next")}
+    ${dropMenu(t("reader.actions"), "more", listActionItems(MENU_ACTIONS, email))}
+  </div>`;
+}
+
+function showMessage(email) {
+  const isUnfolded = shown.unfolded.has(email.id);
+  return message(email, isUnfolded || isPrinting, () => toggle(email), { isTextOnly: !isUnfolded });
 }
 
 function emptyReader() {
@@ -210,25 +256,23 @@ export function conversation() {
   const isGone = shown.tried === undefined && !shown.failure && !state.threads.has(thread);
   if (!thread || isGone) return emptyReader();
   const emails = listThread(thread);
+  const visible = omitTwins(emails.filter((email) => email.bodyValues && !isBeingWritten(email)));
   const isReady = isThreadLoaded(thread);
   // An answer has arrived, or the server is back.
   if (!isReady && !shown.isLoading && shown.tried !== state.threads.get(thread)) load(shown);
   return html`<section class="reader" aria-label=${t("reader.title")} aria-busy=${!isReady}>
-    <div class="bar">
-      ${actionButton("back")}${ACTIONS.map((name) => actionButton(name))}
-      <span class="space"></span>
-      ${actionButton("previous")}${actionButton("next")}
-    </div>
+    ${actionBar(thread)}
     <div class="scroller" tabindex="-1" role="group" aria-labelledby="open-subject">
       <h1 class="subject" id="open-subject" dir="auto">${findOpenSubject()}</h1>
       ${conversationLabels(emails)}
       ${shown.failure ? html`<p class="complaint" role="alert">${shown.failure}</p>` : nothing}
       ${repeat(
-        gatherFolded(omitTwins(emails.filter((email) => email.bodyValues && !isBeingWritten(email)))),
+        gatherFolded(visible),
         (one) => one.id ?? `from ${one[0].id}`,
-        (one) => (one.id ? message(one, shown.unfolded.has(one.id), () => toggle(one)) : gatheredButton(one)),
+        (one) => (one.id ? showMessage(one) : gatheredButton(one)),
       )}
-      ${answerButtons(emails)} ${composer({ isBelow: true })}
+      ${answerButtons(thread)} ${composer({ isBelow: true })}
     </div>
+    ${unreadButton(visible)}
   </section>`;
 }

@@ -3,7 +3,7 @@
 import { findAddresses } from "../content/links.js";
 import { isPicture } from "../content/message-parts.js";
 import { insertChildren, parseHtml, toHtml } from "../content/parse-html.js";
-import { readPastedHtml } from "../content/pasted-html.js";
+import { FORMAT_END, readPastedHtml } from "../content/pasted-html.js";
 import { simplify } from "../content/simple-html.js";
 import { html, keyed, live, ref } from "../templates.js";
 import { downloadUrl } from "../jmap/connection.js";
@@ -31,6 +31,8 @@ const COMMANDS = [
 
 /** @typedef {import("../writing/draft.js").Draft} Draft */
 
+const readMarkup = (element) => toHtml(element).replaceAll(FORMAT_END, "");
+
 /** Return where a picture of the text is. @param {Draft} draft */
 function findPicture(draft) {
   return (cid) => {
@@ -45,7 +47,7 @@ function showUploaded(element, draft) {
     const url = findPicture(draft)(picture.dataset.cid);
     if (!url) continue;
     picture.src = url;
-    draft.html = toHtml(element);
+    draft.html = readMarkup(element);
   }
 }
 
@@ -59,7 +61,7 @@ function fill(element, draft) {
   element.replaceChildren(...simplify(parseHtml(draft.html).body, findPicture(draft)).childNodes);
   if (!element.querySelector(EMBEDDED)) return;
   attachEmbedded(draft, element, false);
-  draft.html = toHtml(element);
+  draft.html = readMarkup(element);
 }
 
 /** Let Enter within a quotation cut it in two, so that the user can answer between its lines. @param {InputEvent} event */
@@ -93,6 +95,11 @@ function prepareInput(event) {
   const links = [...event.currentTarget.querySelectorAll("a[href]")];
   literalLinks = links.filter((link) => isLiteral(link) || (!readLinkText(link) && literalLinks.includes(link)));
   splitQuotation(event);
+  const { focusNode, focusOffset, isCollapsed } = getSelection();
+  // Backspace must delete something visible.
+  if (event.inputType === "deleteContentBackward" && isCollapsed && focusNode.data?.[focusOffset - 1] === FORMAT_END) {
+    getSelection().collapse(focusNode, focusOffset - 1);
+  }
 }
 
 /** @param {InputEvent} event @param {Draft} draft */
@@ -103,7 +110,7 @@ function finishInput(event, draft) {
 }
 
 function read(element, draft) {
-  draft.html = toHtml(element);
+  draft.html = readMarkup(element);
   touchDraft(draft);
 }
 
@@ -150,19 +157,25 @@ function attachEmbedded(draft, element, isChange = true) {
   }
 }
 
+/** Insert a paste, and let typing continue with the emphasis that it had before. */
+function insertPasted(pasted) {
+  const emphases = ["bold", "italic", "underline"].filter((name) => document.queryCommandState(name));
+  insertChildren(pasted);
+  for (const name of emphases) if (!document.queryCommandState(name)) document.execCommand(name);
+}
+
 function paste(event, draft) {
   const { clipboardData, currentTarget } = event;
   const files = [...clipboardData.files];
   const markup = clipboardData.getData("text/html");
   if (!files.length && !markup) return;
   event.preventDefault();
-  const colours = [getComputedStyle(currentTarget).color, getComputedStyle(currentTarget.closest(".composer")).backgroundColor];
-  const { content: pasted, missing } = readPastedHtml(clipboardData, findPicture(draft), colours);
+  const { content: pasted, missing } = readPastedHtml(clipboardData, findPicture(draft));
   const hasContent = pasted.textContent.trim() || pasted.querySelector("img");
   // Word processors add a picture of the copied text. A browser adds the copied picture to HTML that only names it.
   const pictures = missing || !hasContent ? files.filter(isPicture) : [];
   attachEmbedded(draft, pasted);
-  if (hasContent || !files.length) insertChildren(pasted);
+  if (hasContent || !files.length) insertPasted(pasted);
   attachFiles(draft, files.filter((file) => !isPicture(file) && !(hasContent && file.type.startsWith("image/"))));
   if (pictures.length || pasted.querySelector("img")) awaitUpload(draft, insertPictures(currentTarget, draft, pictures));
   if (missing > pictures.length) notify({ text: t("write.pictures-left-out") });

@@ -2,6 +2,7 @@
 
 import { html, live, nothing, ref, repeat } from "../templates.js";
 import { joinNames, shortPreview, summarize } from "../mail/conversations.js";
+import { readOrder } from "../mail/list-options.js";
 import { countRows, findRow, loadRange, retryList } from "../mail/lists.js";
 import { mailboxLabel, mailboxName } from "../mail/mailboxes.js";
 import { selectUpTo, toggleSelected } from "../mail/selection.js";
@@ -9,7 +10,8 @@ import { splitSnippet } from "../mail/snippets.js";
 import { address } from "../routes.js";
 import { afterDrawing, changed, state } from "../store.js";
 import { t } from "../texts/texts.js";
-import { fullDate, shortDate } from "../times.js";
+import { formatSize, fullDate, shortDate } from "../times.js";
+import { findSendTime } from "../writing/sending.js";
 import { actionButton } from "./action-button.js";
 import { avatar } from "./avatar.js";
 import { startDragging, stopDragging } from "./dragging.js";
@@ -18,10 +20,12 @@ import { icon } from "./icons.js";
 import { rowLabels } from "./labels.js";
 import { findDays, findPosition, findTop } from "./list-days.js";
 import { listHead } from "./list-head.js";
+import { scheduleMark } from "./message.js";
 import { searchForm, similarSearch } from "./search.js";
 
 const BEYOND = 8; // rows that are drawn above and below those in sight
 const QUICK = ["archive", "not-junk", "delete", "destroy", "star"]; // actions for the row under the pointer
+const IMMINENT = 30_000; // milliseconds; every message waits some seconds for "Undo", and is not marked for that
 const HEIGHT_MAX = 15_000_000; // pixels that all browsers can scroll through
 
 /** What is in sight: set when the list is drawn, scrolled or resized. */
@@ -133,6 +137,7 @@ function row(email, position, isStop) {
   const people = joinNames(told.people);
   const date = shortDate(email.receivedAt, { hasHeading: sight.days.size > 0 && position >= state.list.best.length });
   const day = sight.days.get(position);
+  const sendAt = told.emails.map(({ id }) => findSendTime(id)).find((time) => Date.parse(time) > Date.now() + IMMINENT);
   return html`<li class="row ${told.isUnread ? "unread" : ""} ${isOpen ? "open" : ""} ${day ? "with-day" : ""}"
     data-id=${email.id} aria-posinset=${position + 1} aria-setsize=${state.list.total}>
     ${day ? html`<h2 class="day">${day}</h2>` : nothing}
@@ -147,6 +152,7 @@ function row(email, position, isStop) {
       <span class="line">
         <span class="people" dir="auto">${people || t("nobody")}</span>
         ${told.count > 1 ? html`<span class="number">${told.count}</span>` : nothing}
+        ${readOrder() === "size" ? html`<span class="size">${formatSize(email.size)}</span>` : nothing}
         <time datetime=${email.receivedAt} title=${fullDate(email.receivedAt)}>${date}</time>
       </span>
       <span class="line">
@@ -158,7 +164,7 @@ function row(email, position, isStop) {
         ${email.hasAttachment ? mark("attachment", "list.attachment") : nothing}
         ${told.isFlagged ? mark("star", "list.starred") : nothing}
       </span>
-      <span class="preview" dir="auto">${marked(found?.preview) ?? shortPreview(email)}</span>
+      <span class="preview" dir="auto">${sendAt && scheduleMark(sendAt)}${marked(found?.preview) ?? shortPreview(email)}</span>
     </a>
     <span class="quick">${QUICK.map((name) => actionButton(name, { email }))}</span>
   </li>`;

@@ -2,6 +2,7 @@
 
 import { findAction } from "../actions/actions.js";
 import { html, nothing } from "../templates.js";
+import { findAbsenceState } from "../mail/absence.js";
 import { askForNotifications, mayAskForNotifications } from "../mail/notifications.js";
 import { address } from "../routes.js";
 import { signOut } from "../session.js";
@@ -46,7 +47,7 @@ export function menu() {
     ${brand()}
     ${actionButton("write", { isNamed: true })}
     ${folderTree()}
-    ${state.isAway
+    ${findAbsenceState() === "on"
       ? html`<a class="away" href=${address({ page: "settings", query: "absence" })}>
           ${icon("calendar")}<span class="name">${t("absence.active")}</span>
         </a>`

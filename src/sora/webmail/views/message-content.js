@@ -1,15 +1,19 @@
 // The texts and pictures of a message, below the notice of pictures that are withheld.
 
 import { foldQuotations } from "../content/folding.js";
+import { toText } from "../content/html-to-text.js";
 import { mailFrame } from "../content/mail-frame.js";
 import { findPicturePart, readParts } from "../content/message-parts.js";
+import { prepareParser, removeTags } from "../content/parse-html.js";
 import { readPlainText } from "../content/plain-text.js";
 import { html, keyed, nothing } from "../templates.js";
+import { readVisibleHtml } from "../content/visible-html.js";
 import { omitTwins } from "../mail/conversations.js";
 import { listThread, partUrl } from "../mail/emails.js";
 import { changed } from "../store.js";
 import { locale, t } from "../texts/texts.js";
 import { icon } from "./icons.js";
+import { listCalendarParts } from "./invitation.js";
 import { pictureNotice, showsRemotePictures } from "./remote-pictures.js";
 
 /** The blob ids of HTML parts in which remote pictures were found. @type {Set<string>} */
@@ -57,9 +61,29 @@ function showPart(email, shown, earlier) {
   return [(kind === "html" ? showHtml : showPlainText)(email, shown, earlier), rest];
 }
 
-/** Return the text of a message: HTML in a frame, everything else as text. @param {import("../jmap/types.js").Email} email */
-export function messageContent(email) {
-  const parts = readParts(email);
+let hasParser = false;
+
+/** Load what `isTextOnly` needs for some Emails. */
+export function prepareTextForms(emails) {
+  if (emails.flatMap(readParts).some(({ kind }) => kind === "html")) prepareParser().then(() => (hasParser = true), () => {});
+}
+
+function convertToPlain(shown) {
+  const { kind, body } = shown;
+  if (kind !== "html") return shown;
+  const value = hasParser ? toText(readVisibleHtml(body.value, () => undefined)) : removeTags(body.value);
+  return { ...shown, kind: "plain", type: "", body: { ...body, value } };
+}
+
+/**
+ * Return the text of a message: HTML in a frame, everything else as text.
+ * @param {import("../jmap/types.js").Email} email
+ * @param {{isTextOnly?: boolean}} [options] `isTextOnly`: without frames, for which printing does not wait
+ */
+export function messageContent(email, { isTextOnly = false } = {}) {
+  // The answer to an invitation has its subject as its text.
+  const isRepetition = ({ body }) => body?.value.trim() === email.subject && listCalendarParts(email).length > 0;
+  const parts = readParts(email).filter((one) => !isRepetition(one)).map((one) => (isTextOnly ? convertToPlain(one) : one));
   const earlier = listEarlier(email);
   return html`${pictureNotice(email, parts.some(({ part }) => withRemotePictures.has(part.blobId)))}
     <div class="content">${parts.map((shown) => showPart(email, shown, earlier))}</div>`;

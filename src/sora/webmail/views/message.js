@@ -1,22 +1,21 @@
 // One message of a conversation: who wrote it, its text and its attachments.
 
 import { listMessageItems } from "../actions/one-message.js";
-import { findAction } from "../actions/actions.js";
 import { editDraft } from "../actions/writing.js";
 import { holdKeysFor } from "../early-keys.js";
 import { downloadUrl, offers } from "../jmap/connection.js";
 import { html, nothing } from "../templates.js";
-import { haveSameSubject, joinNames, shortPreview } from "../mail/conversations.js";
-import { listThread } from "../mail/emails.js";
+import { haveSameSubject, isUnread, joinNames, shortPreview } from "../mail/conversations.js";
+import { isDraft, isDraftsMailbox, isReport, listThread } from "../mail/emails.js";
 import { isOwnAddress } from "../mail/identities.js";
 import { isOfOthers } from "../mail/mailboxes.js";
 import { findUnwrapped, isEncrypted } from "../mail/wrapped.js";
 import { loadModule } from "../modules.js";
-import { changed } from "../store.js";
+import { afterDrawing, changed } from "../store.js";
 import { t } from "../texts/texts.js";
 import { mediumDate, fullDate, shortDate } from "../times.js";
 import { cancelSending, findSendTime } from "../writing/sending.js";
-import { actionButton } from "./action-button.js";
+import { actionButton, listActionItems } from "./action-button.js";
 import { attachments } from "./attachments.js";
 import { avatar } from "./avatar.js";
 import { dropMenu } from "./drop-menu.js";
@@ -59,7 +58,7 @@ function details(email, isOnScreen) {
 /** Return what can be done with a message that is not finished, or that is to be sent later. */
 function draftNotice(email) {
   const sendAt = findSendTime(email.id);
-  if (!sendAt && !email.keywords.$draft) return nothing;
+  if (!sendAt && !isDraft(email) && !Object.keys(email.mailboxIds).some(isDraftsMailbox)) return nothing;
   return html`<p class="hint">
     ${icon(sendAt ? "clock" : "drafts")}
     <span>${sendAt ? t("write.scheduled", { date: mediumDate(sendAt) }) : t("list.draft")}</span>
@@ -67,6 +66,11 @@ function draftNotice(email) {
       ? html`<button type="button" class="named" @click=${() => cancelSending(email.id)}>${t("write.cancel-sending")}</button>`
       : html`<button type="button" class="named" @click=${() => editDraft(email)}>${t("write.continue")}</button>`}
   </p>`;
+}
+
+/** Return the mark of a message that waits for its time. */
+export function scheduleMark(sendAt) {
+  return html`<span class="scheduled">${icon("clock")}${t("list.scheduled", { date: mediumDate(sendAt) })}</span>`;
 }
 
 /** Return what the page cannot do with a message of S/MIME or PGP. */
@@ -98,47 +102,43 @@ function listBlockItems(email) {
 
 function moreMenu(email) {
   const name = `${email.subject || t("no-subject")}.eml`;
-  const forward = {
-    text: t("action.forward-attached"),
-    icon: "attachment",
-    act: () => findAction("forward-attached").run(email),
-  };
   const contact = { text: t("message.add-sender"), icon: "user", act: () => holdKeysFor(addSender(email)) };
-  const toAuthor = findAction("reply-author");
   return dropMenu(t("message.more"), "more", [
-    ...(toAuthor.when(email) ? [{ text: t("action.reply-author"), icon: "reply", act: () => toAuthor.run(email) }] : []),
-    ...(email.keywords.$draft ? [] : [forward]),
+    ...listActionItems(isDraft(email) ? [] : ["reply-all", "reply-author", "forward", "forward-attached"], email),
     ...listMessageItems(email),
     ...(email.from?.[0]?.email ? [contact] : []),
     { text: t("filters.like"), icon: "filter", act: () => holdKeysFor(filterLike(email)) },
     ...listBlockItems(email),
-    { text: t("message.print"), icon: "print", act: () => print() },
+    { text: t("message.print"), icon: "print", act: () => afterDrawing(() => print()) },
     { text: t("message.source"), icon: "code", act: () => showSource(email) },
     { text: t("message.save"), icon: "download", href: downloadUrl(email.blobId, name, "message/rfc822"), name },
   ]);
 }
 
-/** Return a message; `onToggle` folds or unfolds it. */
-export function message(email, isUnfolded, onToggle) {
+/** Return a message; `onToggle` folds or unfolds it, and `options` are those of `messageContent`. */
+export function message(email, isUnfolded, onToggle, options) {
   const sender = email.from?.[0];
   const hasDetails = withDetails.has(email.id);
   const date = html`<time datetime=${email.receivedAt} title=${fullDate(email.receivedAt)}>
     ${isUnfolded ? mediumDate(email.receivedAt) : shortDate(email.receivedAt)}
   </time>`;
   const shownName = sender?.name || joinNames(sender ? [sender] : []) || t("nobody");
-  const name = html`<bdi class="sender">${shownName}</bdi>`;
+  const unseen = isUnread(email) ? "unseen" : "";
+  const dot = unseen && html`<span class="dot" role="img" aria-label=${t("search.unread")} title=${t("search.unread")}></span>`;
+  const name = html`<bdi class="sender">${shownName}</bdi>${dot}`;
   const subject = haveSameSubject(email, listThread(email.threadId)[0] ?? email) ? "" : email.subject;
   if (!isUnfolded) {
-    return html`<article class="message folded">
+    return html`<article class="message folded ${unseen}">
       <button type="button" aria-expanded="false" @click=${onToggle}>
         ${avatar(sender)} ${name}
-        <span class="preview" dir="auto">${subject ? html`<b>${subject}</b> ` : nothing}${shortPreview(email)}</span> ${date}
+        <span class="preview" dir="auto">${subject ? html`<b>${subject}</b> ` : nothing}${shortPreview(email)}</span>
+        ${findSendTime(email.id) ? scheduleMark(findSendTime(email.id)) : date}
       </button>
     </article>`;
   }
   const whole = findUnwrapped(email);
   const names = joinNames([...(email.to ?? []), ...(email.cc ?? [])], t("message.me")) || t("nobody");
-  return html`<article class="message" data-email=${email.id}>
+  return html`<article class="message ${unseen}" data-email=${email.id}>
     <header>
       ${avatar(sender)}
       <button type="button" class="heading" aria-expanded="true" @click=${onToggle}>
@@ -146,7 +146,7 @@ export function message(email, isUnfolded, onToggle) {
       </button>
       ${date}
       <span class="actions">
-        ${email.keywords.$draft ? nothing : ["reply", "reply-all", "forward"].map((one) => actionButton(one, { email }))}
+        ${isDraft(email) ? nothing : ["reply", "reply-all", "forward"].map((one) => actionButton(one, { email }))}
         ${moreMenu(email)}
       </span>
       <div class="under">
@@ -159,6 +159,8 @@ export function message(email, isUnfolded, onToggle) {
     </header>
     ${subject ? html`<h2 class="own-subject" dir="auto">${subject}</h2>` : nothing}
     ${details(email, hasDetails)} ${senderWarnings(email)} ${draftNotice(email)} ${protectionNotice(whole)}
-    ${receiptQuestion(email)} ${invitations(whole)} ${attachments(whole)} ${messageContent(whole)}
+    ${receiptQuestion(email)} ${invitations(whole)}
+    ${isReport(email) ? nothing : attachments(whole)} ${messageContent(whole, options)}
+    ${isReport(email) ? attachments(whole) : nothing}
   </article>`;
 }

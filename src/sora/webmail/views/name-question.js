@@ -41,7 +41,8 @@ async function saveName(draft, name) {
   const alike = listIdentities().filter((one) => one === first || (isAlias(one) && one.name === first.name));
   try {
     await changeObjects(["Identity/set", { update: Object.fromEntries(alike.map(({ id }) => [id, { name }])) }]);
-    await loadIdentities();
+    // The name is saved, even if it cannot be read again.
+    await loadIdentities().catch(() => alike.forEach((one) => (one.name = name)));
     touchDraft(draft);
   } catch (error) {
     draft.failure = describeFailure(error);

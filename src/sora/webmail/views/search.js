@@ -1,10 +1,11 @@
 // The search field: it searches while somebody types, and filters can be clicked together.
 
 import { html, live, nothing } from "../templates.js";
+import { isComposing } from "../early-keys.js";
 import { isOfOthers, listAllMailboxes, mailboxLabel, mailboxPath, openMailbox } from "../mail/mailboxes.js";
 import { mainConditions, parseSearch, readSearch, replaceWords, writeSearch } from "../mail/search.js";
 import { address, go, onRoute } from "../routes.js";
-import { changed, state } from "../store.js";
+import { changed, onChange, state } from "../store.js";
 import { t } from "../texts/texts.js";
 import { icon } from "./icons.js";
 
@@ -15,6 +16,8 @@ let typed = "";
 /** The mailbox that was open before the search. */
 let origin = "";
 let timer = 0;
+/** Whether the first result gets the focus once it is there. */
+let wantsResults = false;
 
 onRoute((route, before) => {
   // A search that has not begun yet would replace what the user has opened since.
@@ -43,7 +46,18 @@ function search() {
   timer = 0;
 }
 
+function focusResults() {
+  wantsResults &&= document.activeElement?.id === "search";
+  if (!wantsResults || state.route.query !== typed.trim() || state.list?.total === null) return;
+  wantsResults = false;
+  document.querySelector(".row a")?.focus();
+}
+
+// By then the page is drawn.
+onChange(() => queueMicrotask(focusResults));
+
 function type(text) {
+  wantsResults = false;
   typed = text;
   clearTimeout(timer);
   timer = setTimeout(search, PAUSE);
@@ -118,12 +132,16 @@ export function searchForm() {
   const submit = (event) => {
     event.preventDefault();
     search();
+    wantsResults = true;
+    changed();
   };
+  // Enter does not submit a form that has several fields and no button.
+  const press = (event) => ["Enter", "ArrowDown"].includes(event.key) && !isComposing(event) && submit(event);
   return html`<form role="search" @submit=${submit}>
     <label>
       ${icon("search")}<span class="spoken">${t("search.title")}</span>
       <input id="search" type="search" placeholder=${t("search.hint")} autocomplete="off" .value=${live(typed)}
-        @input=${(event) => type(event.target.value)}>
+        @input=${(event) => type(event.target.value)} @keydown=${press}>
     </label>
     ${filters()}
   </form>

@@ -234,7 +234,7 @@ function findOrigin(draft) {
 }
 
 /** Return a draft that was saved here or by another program. @param {Email} saved */
-export async function openSavedDraft(saved) {
+export async function openSavedDraft(saved, { isCopy = isOfOthers(saved) } = {}) {
   const email = namePictures(await loadWholeTexts(saved));
   const texts = readParts(email).filter(({ body }) => body);
   const isPlain = texts.every(({ kind }) => kind === "plain");
@@ -243,8 +243,8 @@ export async function openSavedDraft(saved) {
   const identity = findSenderIdentity(email);
   return makeDraft({
     // A draft in a shared mailbox stays there; the user goes on with a copy.
-    emailId: isOfOthers(email) ? null : email.id,
-    ...(email.messageId && !isOfOthers(email) ? { messageId: email.messageId[0] } : {}),
+    emailId: isCopy ? null : email.id,
+    ...(email.messageId && !isCopy ? { messageId: email.messageId[0] } : {}),
     identityId: identity.id,
     to: email.to ?? [],
     cc: email.cc ?? [],

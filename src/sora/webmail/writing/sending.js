@@ -185,6 +185,7 @@ async function submit(draft, sendAt) {
   forgetCopy();
   rememberRecipients(listRecipients(draft));
   const { id } = answer.created.sending;
+  if (sendAt) waiting.set(emailId, { id, sendAt: sendAt.toISOString() });
   const { origin, inReplyTo } = draft;
   const text = sendAt ? t("write.scheduled", { date: mediumDate(sendAt.toISOString()) }) : t("write.sent");
   // Until the copy is made, the key for "Undo" must not reach an earlier action.

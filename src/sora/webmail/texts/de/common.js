@@ -30,7 +30,7 @@ export default {
   "sign-out": "Abmelden",
   "sign-out-everywhere": "Auf allen Geräten abmelden",
 
-  "error.unreachable": "Der Server ist nicht erreichbar. Es wurde nichts geändert.",
+  "error.unreachable": "Der Server ist nicht erreichbar.",
   "error.overQuota": "Für weitere E-Mails ist kein Platz mehr.",
   "error.forbidden": "Das ist hier nicht erlaubt.",
   "error.notFound": "Das gibt es nicht mehr.",

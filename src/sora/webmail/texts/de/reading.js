@@ -6,6 +6,8 @@ export default {
   "reader.marked-unread": "Als ungelesen markiert",
   "reader.unstarred": "Stern entfernt",
   "reader.nothing": "Wählen Sie eine Unterhaltung, um sie zu lesen.",
+  "reader.unseen": "{number} ungelesen",
+  "reader.actions": "Weitere Aktionen",
   "reader.more": "{count} weitere Nachrichten",
   "reader.unread": "{mailbox}: {count} ungelesen",
 

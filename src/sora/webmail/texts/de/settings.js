@@ -27,14 +27,18 @@ export default {
   "settings.display": "Sprache und Anzeige",
   "settings.labels": "Labels",
 
+  "error.not-reloaded": "Die Seite konnte nicht aktualisiert werden: {reason}",
+
   "absence.about": "Wer Ihnen schreibt, bekommt diese Antwort einmal in der Woche. Verteiler und Spam bekommen keine.",
   "absence.answer": "Automatisch antworten",
   "absence.first": "Erster Tag",
   "absence.last": "Letzter Tag",
   "absence.subject-hint": "Auto: und der Betreff der Nachricht",
   "absence.on": "Absender bekommen Ihre Antwort.",
+  "absence.planned": "Die automatische Antwort beginnt am {date}.",
   "absence.off": "Absender bekommen keine automatische Antwort.",
   "absence.active": "Abwesenheit ist an",
+  "absence.ended": "Die letzte Abwesenheit endete am {date}.",
   "absence.no-relay": "Dieser Server ist nicht dafür eingerichtet, E-Mails zu versenden.",
 
   "filters.about": "Neue E-Mails durchlaufen diese Regeln von oben nach unten.",
@@ -146,6 +150,7 @@ export default {
   "access.current": "Jetziges Passwort",
   "access.new": "Neues Passwort",
   "access.repeat": "Neues Passwort noch einmal",
+  "password.rule": "Mindestens {count} Zeichen",
   "access.password-hint": "Alle anderen Geräte werden abgemeldet.",
   "access.change": "Passwort ändern",
   "access.changed": "Das Passwort ist geändert.",

@@ -30,7 +30,7 @@ export default {
   "sign-out": "Sign out",
   "sign-out-everywhere": "Sign out on all devices",
 
-  "error.unreachable": "The server cannot be reached. Nothing was changed.",
+  "error.unreachable": "The server cannot be reached.",
   "error.overQuota": "There is no room left for more mail.",
   "error.forbidden": "You may not do this here.",
   "error.notFound": "This is no longer there.",

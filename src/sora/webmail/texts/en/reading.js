@@ -6,6 +6,8 @@ export default {
   "reader.marked-unread": "Marked as unread",
   "reader.unstarred": "Star removed",
   "reader.nothing": "Choose a conversation to read it.",
+  "reader.unseen": "{number} unread",
+  "reader.actions": "Further actions",
   "reader.more": "{count} more messages",
   "reader.unread": "{count} unread in {mailbox}",
 

@@ -27,14 +27,18 @@ export default {
   "settings.display": "Language and display",
   "settings.labels": "Labels",
 
+  "error.not-reloaded": "The page could not be updated: {reason}",
+
   "absence.about": "Everybody who writes to you gets this answer once a week. Mailing lists and spam get none.",
   "absence.answer": "Answer automatically",
   "absence.first": "First day",
   "absence.last": "Last day",
   "absence.subject-hint": "Auto: and the subject of the message",
   "absence.on": "Senders get your answer.",
+  "absence.planned": "The automatic answer begins on {date}.",
   "absence.off": "Senders get no automatic answer.",
   "absence.active": "Out of office is on",
+  "absence.ended": "The last absence ended on {date}.",
   "absence.no-relay": "This server is not set up to send mail.",
 
   "filters.about": "New mail goes through these rules from top to bottom.",
@@ -139,6 +143,7 @@ export default {
   "access.current": "Current password",
   "access.new": "New password",
   "access.repeat": "New password again",
+  "password.rule": "At least {count} characters",
   "access.password-hint": "All other devices are signed out.",
   "access.change": "Change the password",
   "access.changed": "The password is changed.",

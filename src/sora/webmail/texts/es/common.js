@@ -30,7 +30,7 @@ export default {
   "sign-out": "Cerrar sesión",
   "sign-out-everywhere": "Cerrar sesión en todos los dispositivos",
 
-  "error.unreachable": "No se puede conectar con el servidor. No se cambió nada.",
+  "error.unreachable": "No se puede conectar con el servidor.",
   "error.overQuota": "No queda espacio para más correo.",
   "error.forbidden": "No tiene permiso para hacer esto aquí.",
   "error.notFound": "Este elemento ya no existe.",

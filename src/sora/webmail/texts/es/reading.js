@@ -6,6 +6,8 @@ export default {
   "reader.marked-unread": "Marcado como no leído",
   "reader.unstarred": "Estrella quitada",
   "reader.nothing": "Elija una conversación para leerla.",
+  "reader.unseen": "{number} sin leer",
+  "reader.actions": "Más acciones",
   "reader.more": "{count} mensajes más",
   "reader.unread": "{mailbox}: {count} sin leer",
 

@@ -27,14 +27,18 @@ export default {
   "settings.display": "Idioma y apariencia",
   "settings.labels": "Etiquetas",
 
+  "error.not-reloaded": "No se pudo actualizar la página: {reason}",
+
   "absence.about": "Quien le escriba recibirá esta respuesta una vez por semana. Las listas de correo y el spam no la reciben.",
   "absence.answer": "Responder automáticamente",
   "absence.first": "Primer día",
   "absence.last": "Último día",
   "absence.subject-hint": "Auto: y el asunto del mensaje",
   "absence.on": "Los remitentes reciben su respuesta.",
+  "absence.planned": "La respuesta automática empieza el {date}.",
   "absence.off": "Los remitentes no reciben respuesta automática.",
   "absence.active": "Respuesta automática activada",
+  "absence.ended": "La última ausencia terminó el {date}.",
   "absence.no-relay": "Este servidor no está configurado para enviar correo.",
 
   "filters.about": "El correo nuevo pasa por estas reglas de arriba abajo.",
@@ -143,6 +147,7 @@ export default {
   "access.current": "Contraseña actual",
   "access.new": "Nueva contraseña",
   "access.repeat": "Repita la nueva contraseña",
+  "password.rule": "Al menos {count} caracteres",
   "access.password-hint": "Se cerrará la sesión en los demás dispositivos.",
   "access.change": "Cambiar la contraseña",
   "access.changed": "Se cambió la contraseña.",

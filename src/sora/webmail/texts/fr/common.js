@@ -30,7 +30,7 @@ export default {
   "sign-out": "Se déconnecter",
   "sign-out-everywhere": "Se déconnecter de tous les appareils",
 
-  "error.unreachable": "Le serveur est injoignable. Rien n’a été modifié.",
+  "error.unreachable": "Le serveur est injoignable.",
   "error.overQuota": "Il n’y a plus de place pour d’autres messages.",
   "error.forbidden": "Vous n’avez pas le droit de faire cela ici.",
   "error.notFound": "Cet élément n’existe plus.",

@@ -6,6 +6,8 @@ export default {
   "reader.marked-unread": "Marqué comme non lu",
   "reader.unstarred": "Étoile retirée",
   "reader.nothing": "Choisissez une conversation pour la lire.",
+  "reader.unseen": "Non lus : {number}",
+  "reader.actions": "Autres actions",
   "reader.more": "{count} autres messages",
   "reader.unread": "{mailbox} : {count} à lire",
 

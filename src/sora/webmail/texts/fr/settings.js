@@ -27,6 +27,8 @@ export default {
   "settings.display": "Langue et affichage",
   "settings.labels": "Libellés",
 
+  "error.not-reloaded": "La page n’a pas pu être actualisée : {reason}",
+
   "absence.about":
     "Toute personne qui vous écrit reçoit cette réponse une fois par semaine, sauf les listes de diffusion et le spam.",
   "absence.answer": "Répondre automatiquement",
@@ -34,8 +36,10 @@ export default {
   "absence.last": "Dernier jour",
   "absence.subject-hint": "Auto: suivi de l’objet du message",
   "absence.on": "Les expéditeurs reçoivent votre réponse.",
+  "absence.planned": "La réponse automatique commence le {date}.",
   "absence.off": "Les expéditeurs ne reçoivent pas de réponse automatique.",
   "absence.active": "Réponse d’absence activée",
+  "absence.ended": "La dernière absence a pris fin le {date}.",
   "absence.no-relay": "Ce serveur n’est pas configuré pour envoyer des messages.",
 
   "filters.about": "Les nouveaux messages passent par ces règles, de haut en bas.",
@@ -146,6 +150,7 @@ export default {
   "access.current": "Mot de passe actuel",
   "access.new": "Nouveau mot de passe",
   "access.repeat": "Confirmer le nouveau mot de passe",
+  "password.rule": "Au moins {count} caractères",
   "access.password-hint": "Tous les autres appareils seront déconnectés.",
   "access.change": "Changer le mot de passe",
   "access.changed": "Le mot de passe a été changé.",

@@ -30,7 +30,7 @@ export default {
   "sign-out": "Esci",
   "sign-out-everywhere": "Esci da tutti i dispositivi",
 
-  "error.unreachable": "Il server non è raggiungibile. Non è stato modificato nulla.",
+  "error.unreachable": "Il server non è raggiungibile.",
   "error.overQuota": "Non c’è più spazio per altra posta.",
   "error.forbidden": "Questa operazione non è consentita qui.",
   "error.notFound": "Questo elemento non esiste più.",

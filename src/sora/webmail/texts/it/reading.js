@@ -6,6 +6,8 @@ export default {
   "reader.marked-unread": "Segnato come non letto",
   "reader.unstarred": "Stella rimossa",
   "reader.nothing": "Scegliere una conversazione per leggerla.",
+  "reader.unseen": "{number} da leggere",
+  "reader.actions": "Altre azioni",
   "reader.more": "Altri {count} messaggi",
   "reader.unread": "{mailbox}: {count} da leggere",
 

@@ -27,14 +27,18 @@ export default {
   "settings.display": "Lingua e aspetto",
   "settings.labels": "Etichette",
 
+  "error.not-reloaded": "Impossibile aggiornare la pagina: {reason}",
+
   "absence.about": "Ogni mittente riceve questa risposta una volta alla settimana. Le mailing list e lo spam non la ricevono.",
   "absence.answer": "Rispondi automaticamente",
   "absence.first": "Primo giorno",
   "absence.last": "Ultimo giorno",
   "absence.subject-hint": "Auto: e l’oggetto del messaggio",
   "absence.on": "I mittenti ricevono la risposta.",
+  "absence.planned": "La risposta automatica inizia il {date}.",
   "absence.off": "I mittenti non ricevono risposte automatiche.",
   "absence.active": "Risposta automatica attiva",
+  "absence.ended": "L’ultima assenza è terminata il {date}.",
   "absence.no-relay": "Questo server non è configurato per inviare posta.",
 
   "filters.about": "La nuova posta passa per queste regole dall’alto in basso.",
@@ -142,6 +146,7 @@ export default {
   "access.current": "Password attuale",
   "access.new": "Nuova password",
   "access.repeat": "Conferma della nuova password",
+  "password.rule": "Almeno {count} caratteri",
   "access.password-hint": "Tutti gli altri dispositivi verranno disconnessi.",
   "access.change": "Cambia la password",
   "access.changed": "La password è stata cambiata.",

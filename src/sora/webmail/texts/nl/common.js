@@ -30,7 +30,7 @@ export default {
   "sign-out": "Afmelden",
   "sign-out-everywhere": "Afmelden op alle apparaten",
 
-  "error.unreachable": "De server is niet bereikbaar. Er is niets gewijzigd.",
+  "error.unreachable": "De server is niet bereikbaar.",
   "error.overQuota": "Er is geen ruimte meer voor e-mail.",
   "error.forbidden": "U mag dit hier niet doen.",
   "error.notFound": "Dit bestaat niet meer.",

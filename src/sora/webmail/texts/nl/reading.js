@@ -6,6 +6,8 @@ export default {
   "reader.marked-unread": "Gemarkeerd als ongelezen",
   "reader.unstarred": "Ster verwijderd",
   "reader.nothing": "Kies een gesprek om het te lezen.",
+  "reader.unseen": "{number} ongelezen",
+  "reader.actions": "Meer acties",
   "reader.more": "Nog {count} berichten",
   "reader.unread": "{mailbox}: {count} ongelezen",
 

@@ -27,14 +27,18 @@ export default {
   "settings.display": "Taal en weergave",
   "settings.labels": "Labels",
 
+  "error.not-reloaded": "De pagina kon niet worden bijgewerkt: {reason}",
+
   "absence.about": "Iedereen die u schrijft, krijgt dit antwoord eenmaal per week. Mailinglijsten en spam krijgen het niet.",
   "absence.answer": "Automatisch antwoorden",
   "absence.first": "Eerste dag",
   "absence.last": "Laatste dag",
   "absence.subject-hint": "Auto: en het onderwerp van het bericht",
   "absence.on": "Afzenders krijgen uw antwoord.",
+  "absence.planned": "Het automatische antwoord begint op {date}.",
   "absence.off": "Afzenders krijgen geen automatisch antwoord.",
   "absence.active": "Afwezigheidsbericht staat aan",
+  "absence.ended": "De laatste afwezigheid eindigde op {date}.",
   "absence.no-relay": "Deze server is niet ingesteld om e-mail te verzenden.",
 
   "filters.about": "Nieuwe e-mail doorloopt deze regels van boven naar beneden.",
@@ -141,6 +145,7 @@ export default {
   "access.current": "Huidig wachtwoord",
   "access.new": "Nieuw wachtwoord",
   "access.repeat": "Nieuw wachtwoord herhalen",
+  "password.rule": "Minstens {count} tekens",
   "access.password-hint": "Alle andere apparaten worden afgemeld.",
   "access.change": "Wachtwoord wijzigen",
   "access.changed": "Het wachtwoord is gewijzigd.",

@@ -30,7 +30,7 @@ export default {
   "sign-out": "Wyloguj się",
   "sign-out-everywhere": "Wyloguj się na wszystkich urządzeniach",
 
-  "error.unreachable": "Nie można połączyć się z serwerem. Niczego nie zmieniono.",
+  "error.unreachable": "Nie można połączyć się z serwerem.",
   "error.overQuota": "Brak miejsca na kolejne wiadomości.",
   "error.forbidden": "Nie masz do tego uprawnień.",
   "error.notFound": "Ten element już nie istnieje.",

@@ -6,6 +6,8 @@ export default {
   "reader.marked-unread": "Oznaczono jako nieprzeczytane",
   "reader.unstarred": "Usunięto gwiazdkę",
   "reader.nothing": "Wybierz wątek, aby go przeczytać.",
+  "reader.unseen": "Nieprzeczytane: {number}",
+  "reader.actions": "Więcej działań",
   "reader.more": "Więcej wiadomości: {count}",
   "reader.unread": "{mailbox} – nieprzeczytane: {count}",
 

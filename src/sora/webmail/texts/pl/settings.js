@@ -27,6 +27,8 @@ export default {
   "settings.display": "Język i wygląd",
   "settings.labels": "Etykiety",
 
+  "error.not-reloaded": "Nie udało się odświeżyć strony: {reason}",
+
   "absence.about":
     "Każdy, kto do Ciebie napisze, otrzyma tę odpowiedź raz w tygodniu. Nie dotyczy to list mailingowych ani spamu.",
   "absence.answer": "Odpowiadaj automatycznie",
@@ -34,8 +36,10 @@ export default {
   "absence.last": "Ostatni dzień",
   "absence.subject-hint": "Auto: i temat wiadomości",
   "absence.on": "Nadawcy otrzymują Twoją odpowiedź.",
+  "absence.planned": "Automatyczna odpowiedź włączy się {date}.",
   "absence.off": "Nadawcy nie otrzymują automatycznej odpowiedzi.",
   "absence.active": "Autoodpowiedź jest włączona",
+  "absence.ended": "Ostatnia nieobecność zakończyła się {date}.",
   "absence.no-relay": "Ten serwer nie jest skonfigurowany do wysyłania poczty.",
 
   "filters.about": "Nowa poczta przechodzi przez te reguły od góry do dołu.",
@@ -152,6 +156,7 @@ export default {
   "access.current": "Obecne hasło",
   "access.new": "Nowe hasło",
   "access.repeat": "Powtórz nowe hasło",
+  "password.rule": "Co najmniej {count} znaków",
   "access.password-hint": "Wszystkie inne urządzenia zostaną wylogowane.",
   "access.change": "Zmień hasło",
   "access.changed": "Hasło zostało zmienione.",

@@ -30,7 +30,7 @@ export default {
   "sign-out": "Sair",
   "sign-out-everywhere": "Sair em todos os dispositivos",
 
-  "error.unreachable": "O servidor está inacessível. Nada foi alterado.",
+  "error.unreachable": "O servidor está inacessível.",
   "error.overQuota": "Não há espaço para mais mensagens.",
   "error.forbidden": "Não tem permissão para fazer isto aqui.",
   "error.notFound": "Este item já não existe.",

@@ -6,6 +6,8 @@ export default {
   "reader.marked-unread": "Marcado como não lido",
   "reader.unstarred": "Estrela removida",
   "reader.nothing": "Escolha uma conversa para ler.",
+  "reader.unseen": "Não lidas: {number}",
+  "reader.actions": "Mais ações",
   "reader.more": "Mais {count} mensagens",
   "reader.unread": "{mailbox}: {count} por ler",
 

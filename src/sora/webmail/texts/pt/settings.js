@@ -27,14 +27,18 @@ export default {
   "settings.display": "Idioma e aparência",
   "settings.labels": "Etiquetas",
 
+  "error.not-reloaded": "Não foi possível atualizar a página: {reason}",
+
   "absence.about": "Quem lhe escrever recebe esta resposta uma vez por semana. As listas de e-mail e o spam não a recebem.",
   "absence.answer": "Responder automaticamente",
   "absence.first": "Primeiro dia",
   "absence.last": "Último dia",
   "absence.subject-hint": "Auto: e o assunto da mensagem",
   "absence.on": "Os remetentes recebem a sua resposta.",
+  "absence.planned": "A resposta automática começa em {date}.",
   "absence.off": "Os remetentes não recebem resposta automática.",
   "absence.active": "Resposta de ausência ativada",
+  "absence.ended": "A última ausência terminou em {date}.",
   "absence.no-relay": "Este servidor não está configurado para enviar mensagens.",
 
   "filters.about": "As novas mensagens passam por estas regras, de cima para baixo.",
@@ -141,6 +145,7 @@ export default {
   "access.current": "Senha atual",
   "access.new": "Nova senha",
   "access.repeat": "Repita a nova senha",
+  "password.rule": "Pelo menos {count} caracteres",
   "access.password-hint": "A sessão será encerrada em todos os outros dispositivos.",
   "access.change": "Alterar a senha",
   "access.changed": "A senha foi alterada.",

@@ -1,0 +1,123 @@
+"""What a conversation shows of its state, and which messages its buttons act on."""
+
+from tests.integration.webmail.folder_case import REPLY, FolderTests
+from tests.integration.webmail.page_actions import begin_message
+from tests.integration.webmail.sample_mail import HTML, ONE, make_message
+from tests.integration.webmail.webmail_user import WebmailUser
+from tests.support.long import long_test
+
+REPORT = make_message(
+    "Re: Order",
+    "--b\r\n\r\nNo such user.\r\n--b\r\nContent-Type: message/delivery-status\r\n\r\nAction: failed\r\n--b--",
+    more=f"{REPLY}Content-Type: multipart/report; report-type=delivery-status; boundary=b\r\n",
+).replace(b"Bob <bob@", b"<postmaster@")
+RECORD_PRINTED = "addEventListener('beforeprint', () => (window.printed = document.querySelector('.reader').innerText))"
+
+
+@long_test
+class ConversationStateTests(FolderTests):
+    def click_element(self, user: WebmailUser, selector: str) -> None:
+        user.wait(element := f"document.querySelector('{selector}')")
+        user.browser.run(f"{element}.click()")
+
+    async def test_bar_of_the_reader_acts_on_the_open_conversation_and_keys_on_the_selection(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            self.append("INBOX", *map(make_message, ("Letter", "Advert", "Invoice")))
+            user.sign_in()
+            user.click("Sort and view")
+            user.click("Largest first")
+            user.wait("document.querySelector('.row .size').innerText.includes('bytes')")
+            user.click("Select “Invoice”")
+            user.open_message("Advert")
+            user.wait_for_text("1 of 3 selected")
+            for action in ("star", "mark-unread", "delete"):
+                self.click_element(user, f".reader .bar .{action}")
+            self.wait_for_count("Trash", 1, "SUBJECT Advert")
+            user.open_message("Letter")
+            user.browser.press("e")
+            self.wait_for_count("Archive", 1, "SUBJECT Invoice UNFLAGGED")
+            user.browser.set_screen(390, 800)
+            user.click("Further actions")
+            user.wait_for_text("Report spam")
+            user.click("Report spam")
+            self.wait_for_count("Junk", 1, "SUBJECT Letter")
+            user.wait_for_text("No messages here.")
+            self.search(user, "Invoice")
+            user.wait(
+                "document.activeElement.matches('.row a') && document.activeElement.innerText.includes('Invoice')"
+            )
+
+        await self.visit(visit)
+
+    async def test_unseen_messages_are_counted_and_folded_ones_are_printed(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            text = "A line of the plan.<br>" * 60
+            plans = [make_message("Plan", f"{text}End {at}", more=HTML + (REPLY if at else ONE)) for at in range(7)]
+            self.append("INBOX", *plans)
+            user.sign_in()
+            user.open_message("Plan")
+            user.wait("document.querySelectorAll('iframe.mail[data-filled]').length === 7")
+            user.wait_for_text("6 unread")
+            user.click("6 unread")
+            self.wait_for_count("INBOX", 5, "UNSEEN")
+            user.click("Mark as read")
+            self.wait_for_count("INBOX", 0, "UNSEEN")
+            user.browser.go(f"{user.url}?again")
+            user.open_message("Plan")
+            user.wait_for_text("4 more messages")
+            user.browser.run(RECORD_PRINTED)
+            user.browser.ask("Page.printToPDF")
+            self.assertRegex(user.browser.run("printed"), "(?s)End 0.*End 1.*End 2.*End 3.*End 4.*End 5")
+            user.wait_for_text("4 more messages")
+
+        await self.visit(visit)
+
+    async def test_reply_skips_a_report_and_scheduled_mail_is_marked_in_the_list(self) -> None:
+        await self.create_team()
+
+        def visit(user: WebmailUser) -> None:
+            self.append("INBOX", make_message("Order", more=ONE), REPORT)
+            user.sign_in()
+            self.click_element(user, ".row a")
+            user.wait_for_text("Delivery report")
+            user.wait("document.querySelector('.content + .attachment-area')")
+            user.browser.press("r")
+            user.wait("document.querySelector('.chip').title === 'bob@example.net'")
+            begin_message(user, "zoe@example.net")
+            user.wait_for_text("zoe@example.net")
+            for label in ("More ways to send", "Choose when to send …", "Send later"):
+                user.click(label)
+            user.wait("!document.querySelector('.composer')")
+            self.open_folder(user, "Sent")
+            user.wait_for_text("Scheduled for")
+
+        await self.visit(visit)
+
+    async def test_draft_without_its_flag_is_sent_and_not_spam_corrects_keyword_and_block(self) -> None:
+        await self.create_team()
+
+        def visit(user: WebmailUser) -> None:
+            self.append("Drafts", make_message("Offer", more=ONE))
+            with self.connect() as client:
+                client.append("INBOX", "(Junk)", "", make_message("News"))
+            user.sign_in()
+            user.open_message("News")
+            user.click("More")
+            user.click("Block this sender")
+            self.wait_for_count("Junk", 1)
+            self.open_folder(user, "Spam")
+            user.open_message("News")
+            self.click_element(user, ".reader .not-junk")
+            user.wait_for_text("Unblock")
+            user.click("Unblock")
+            user.wait_for_text("is no longer blocked")
+            self.wait_for_count("INBOX", 1, "KEYWORD NonJunk UNKEYWORD Junk")
+            self.open_folder(user, "Drafts")
+            user.open_message("Offer")
+            user.click("Continue writing")
+            user.click("Send")
+            user.wait_for_text("Message sent.")
+            self.wait_for_count("Drafts", 0)
+            self.assertEqual(len(self.read_all("Sent")), 1)
+
+        await self.visit(visit)
