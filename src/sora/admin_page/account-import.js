@@ -1,16 +1,20 @@
 // Creates the accounts of a CSV table. The server reads the table; the page shows it, and creates one account at a time.
 
 import { call, Refusal } from "./calls.js";
-import { item, itemList } from "./controls.js";
+import { item, itemList, tag } from "./controls.js";
 import { openSteps } from "./guided-steps.js";
-import { changed, closeDialog, confirmNewDomain, describeRefusal, dialog, openDialog, when } from "./page.js";
+import { askToConfirm, changed, closeDialog, confirmNewDomain, dialog, openDialog, when } from "./page.js";
 import { makePassword } from "./profile-cards.js";
 import { html } from "./webmail/templates.js";
+import { formatStorageLimit } from "./profile-draft.js";
+import { saveFile } from "./webmail/download.js";
 import { t } from "./webmail/texts/texts.js";
 import { formatSize } from "./webmail/times.js";
 
 const FILE_MAX = 50_000; // octets, which the server's limit for characters allows
 const COLUMNS = "email, name, password, aliases, quota, status";
+/** The kind of tag for each result of a line. */
+const OUTCOMES = { created: "active", refused: "deleted", unknown: "suspended", untried: "" };
 
 /**
  * @typedef {object} TableAccount
@@ -24,7 +28,8 @@ const COLUMNS = "email, name, password, aliases, quota, status";
  * @property {boolean} suspended
  */
 /** @typedef {{line: number, name: string, reason: string}} LineProblem */
-/** @typedef {{accounts: TableAccount[], skipped: LineProblem[], ignored_columns: string[]}} Table */
+/** @typedef {{accounts: TableAccount[], skipped: LineProblem[], warnings: LineProblem[], ignored_columns: string[]}} Table */
+/** @typedef {LineProblem & {outcome: keyof typeof OUTCOMES, password?: string}} LineResult `password`: a generated one */
 
 /** Return the text of a file. A guessed charset could change passwords, so it must be Unicode. @param {File} file */
 async function readText(file) {
@@ -40,74 +45,104 @@ async function readText(file) {
 }
 
 /** @param {LineProblem} problem */
-const problemItem = ({ line, name, reason }) => item(name, t("import.line", { line, reason }));
+const problemItem = ({ line, name, reason }) => item(name, html`<span class="complaint">${t("import.line", { line, reason })}</span>`);
 
 /** @param {unknown[]} items */
 const scrolledList = (items) => when(items.length, () => html`<div class="import-lines" tabindex="0">${itemList(items)}</div>`);
 
 /** @param {Table} table */
-function preview({ accounts, skipped, ignored_columns: ignored }) {
+function preview({ accounts, skipped, warnings, ignored_columns: ignored }) {
+  const problems = [...skipped, ...warnings].sort((one, other) => one.line - other.line);
+  const warned = new Set(warnings.map(({ line }) => line));
+  const others = accounts.filter(({ line }) => !warned.has(line));
   const describe = (/** @type {TableAccount} */ { name, aliases, quota, suspended }) =>
-    [name, ...aliases, quota && formatSize(quota), suspended && t("status.suspended")].filter(Boolean).join(" · ");
+    [name, ...aliases, quota && formatStorageLimit(quota), suspended && t("status.suspended")].filter(Boolean).join(" · ");
   return html`<p class="consequences" tabindex="-1">${t("import.found", { number: accounts.length })}</p>
     ${when(ignored.length, () => html`<p class="remark">${t("import.ignored", { columns: ignored.join(", ") })}</p>`)}
-    ${scrolledList([...skipped.map(problemItem), ...accounts.map((one) => item(one.email, describe(one)))])}`;
+    ${scrolledList([...problems.map(problemItem), ...others.map((one) => item(one.email, describe(one)))])}`;
 }
 
+/** @param {LineResult} result */
+function resultItem(result) {
+  const { line, name, reason, outcome, password } = result;
+  const remark = html`${when(reason, () => t("import.line", { line, reason }))} ${when(password, () => html`<code>${password}</code>`)}`;
+  return item(name, (reason || password) && remark, tag(t(`outcome.${outcome}`), OUTCOMES[outcome]));
+}
+
+/** Return a cell of CSV that no spreadsheet takes for a formula, whatever its separator is. @param {string} text */
+const writeCell = (text) => `"${text.replace(/(^|[,;\t])(?=[\s"]*[=+\-@])/g, "$1'").replaceAll('"', '""')}"`;
+
 class AccountImport {
-  count = 0;
   isStopped = false;
   isEnded = false;
-  /** Addresses with their generated passwords. @type {[string, string][]} */
-  passwords = [];
+  hasUnsavedPasswords = false;
+  declinedDomains = new Set();
+  /** By line. @type {Map<number, LineResult>} */
+  results = new Map();
 
   /** @param {Table} table */
-  constructor(table) {
-    this.accounts = table.accounts;
-    this.problems = [...table.skipped];
+  constructor({ accounts, skipped }) {
+    this.accounts = accounts;
+    for (const problem of skipped) this.results.set(problem.line, { ...problem, outcome: "refused" });
+    for (const { line, email } of accounts) this.results.set(line, { line, name: email, reason: "", outcome: "untried" });
   }
 
-  /** @param {TableAccount} account */
-  async createAccount({ email, name, aliases, password, password_hash, quota, suspended }) {
-    const secret = password_hash ? { password_hash } : { password: password ?? makePassword() };
-    const body = { email, aliases, suspended, ...secret };
-    await confirmNewDomain((/** @type {boolean} */ new_domain) => call("createAccount", {}, { body: { ...body, new_domain } }));
-    this.count += 1;
-    if (!password && secret.password) this.passwords.push([email, secret.password]);
-    if (name) await call("change", {}, { ids: [email], body: { name } });
-    if (quota) await call("change", {}, { ids: [email], body: { storage: quota } });
+  /** @param {TableAccount} account @returns {Promise<LineResult>} */
+  async createAccount({ line, email, name, aliases, password, password_hash, quota, suspended }) {
+    const generated = password || password_hash ? undefined : makePassword();
+    const secret = password_hash ? { password_hash } : { password: generated ?? password };
+    const body = { email, aliases, suspended, ...secret, ...(name && { name }), ...(quota && { storage: quota }) };
+    const send = (/** @type {boolean} */ new_domain) => call("createAccount", {}, { body: { ...body, new_domain } });
+    try {
+      const created = await confirmNewDomain(send, this.declinedDomains);
+      return { line, name: created.email, reason: "", outcome: "created", password: generated };
+    } catch (error) {
+      if (!(error instanceof Refusal)) throw error;
+      const problem = { line, name: email, reason: error.message };
+      // An account that may exist needs its password.
+      return error.isOutcomeUnknown ? { ...problem, outcome: "unknown", password: generated } : { ...problem, outcome: "refused" };
+    }
   }
 
   async createAll() {
     for (const account of this.accounts) {
       if (this.isStopped) break;
-      try {
-        await this.createAccount(account);
-      } catch (error) {
-        if (!(error instanceof Refusal)) throw error;
-        this.problems.push({ line: account.line, name: account.email, reason: describeRefusal(error) });
-        // The next line would fail in the same way.
-        if (!error.status || error.status >= 500 || error.code === "NewDomain") break;
-      }
+      const result = await this.createAccount(account);
+      this.results.set(account.line, result);
+      this.hasUnsavedPasswords ||= Boolean(result.password);
+      // The next line would fail in the same way.
+      if (result.outcome === "unknown") break;
       changed();
     }
     this.isEnded = true;
     changed();
   }
 
+  savePasswords = () => {
+    const rows = [...this.results.values()].flatMap(({ name, password }) => (password ? [[name, password]] : []));
+    const lines = [["email", "password"], ...rows].map((cells) => `${cells.map(writeCell).join()}\r\n`);
+    saveFile(new Blob(["\ufeff", ...lines], { type: "text/csv" }), "passwords.csv");
+    this.hasUnsavedPasswords = false;
+  };
+
   /** The first press stops the import, so that no password is generated behind a closed dialog. */
-  stopOrClose = () => {
+  stopOrClose = async () => {
     this.isStopped = true;
-    if (this.isEnded) closeDialog();
+    if (!this.isEnded) return;
+    if (!this.hasUnsavedPasswords || (await askToConfirm(t("import.close-ask"), t("close"), t("import.passwords")))) closeDialog();
   };
 
   draw() {
-    const passwords = this.passwords.map(([email, password]) => item(email, html`<code>${password}</code>`));
+    const results = [...this.results.values()].sort((one, other) => one.line - other.line);
+    const created = results.filter((one) => one.outcome === "created");
+    const hasPasswords = results.some((one) => one.password);
+    const saveButton = () => html`<button type="button" class="outlined" @click=${this.savePasswords}>${t("import.save")}</button>`;
     const content = html`<div class="lines">
-      <p role="status">${t("import.created", { number: this.count, total: this.accounts.length })}</p>
-      ${scrolledList(this.problems.map(problemItem))}
-      ${when(passwords.length, () => html`<p class="remark">${t("import.passwords")}</p>`)} ${scrolledList(passwords)}
+      <p role="status">${t("import.created", { number: created.length, total: this.accounts.length })}</p>
+      ${scrolledList([...results.filter((one) => one.outcome !== "created"), ...created].map(resultItem))}
+      ${when(hasPasswords, () => html`<p class="remark">${t("import.passwords")}</p>`)}
       <div class="buttons">
+        ${when(hasPasswords && this.isEnded, saveButton)}
         <button type="button" class="primary" @click=${this.stopOrClose}>${t(this.isEnded ? "close" : "cancel")}</button>
       </div></div>`;
     return dialog(t("import.title"), content, { onClose: this.stopOrClose });
@@ -130,7 +165,7 @@ export function openImport(onEnded) {
     const job = new AccountImport(table);
     openDialog(
       () => job.draw(),
-      () => !job.isEnded,
+      () => !job.isEnded || job.hasUnsavedPasswords,
     );
     await job.createAll();
     onEnded();

@@ -1,7 +1,7 @@
 // The page of one account. "Save" is a single call, which does all of the changes or none.
 
 import { AccountAccess } from "./account-access.js";
-import { call, takeWarnings } from "./calls.js";
+import { awaitReload, call, takeWarnings } from "./calls.js";
 import { card, tagState } from "./controls.js";
 import { DeletedMail } from "./deleted-mail.js";
 import { openLeaving } from "./leaving.js";
@@ -82,12 +82,10 @@ class AccountPage {
       error.message = t("outdated");
       throw error;
     }
-    // It is saved, even if the sign-ins cannot be read again.
-    await this.show(saved).catch(() => {});
+    await awaitReload(this.show(saved));
     if (state.dialog === this.view) history.replaceState(null, "", makeAccountLink(saved.account.email));
-    return changes.password && draft.showsPassword
-      ? t("account.saved-password", { password: changes.password })
-      : [t("account.saved"), ...takeWarnings()].join(" ");
+    const password = draft.showsPassword && changes.password;
+    return [password ? t("account.saved-password", { password }) : t("account.saved"), ...takeWarnings()].join(" ");
   }
 
   open = () => openDialog(this.view, () => this.draft.isChanged);

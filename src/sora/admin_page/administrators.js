@@ -1,14 +1,19 @@
 // The accounts that may sign in to this page.
 
-import { call } from "./calls.js";
+import { awaitReload, call, hasKey } from "./calls.js";
 import { AddressPicker, field, rowButton, select, suggestAccounts, table } from "./controls.js";
-import { askToConfirm, changed, doing, focusSoon, mayChange, when } from "./page.js";
+import { askToConfirm, changed, doing, focusSoon, mayChange, restartPage, state, when } from "./page.js";
 import { html } from "./webmail/templates.js";
 import { t } from "./webmail/texts/texts.js";
 
 const picker = new AddressPicker("administrator", { suggest: (search) => suggestAccounts(search) });
 const form = { scope: "domains", domains: "" };
 let administrators = null;
+/** The row that the form was filled from. */
+let edited = null;
+
+const nameScope = (domains) => domains?.join(", ") ?? t("administrators.everything");
+const isSelf = (email) => !hasKey() && email === state.rights.name;
 
 async function load() {
   ({ administrators } = await call("administrators"));
@@ -16,16 +21,34 @@ async function load() {
 }
 
 function fillForm({ email, domains }) {
+  edited = { email, domains };
   picker.text = email;
   Object.assign(form, { scope: domains ? "domains" : "everything", domains: domains?.join(", ") ?? "" });
 }
 
+/** Ask before the form replaces rights that it has not shown, or those of the user. */
+async function mayReplace(address) {
+  const [{ email }] = await Promise.all([call("account", {}, { ids: [address] }), load()]);
+  const present = administrators.find((one) => one.email === email);
+  const wasShown = edited?.email === email && String(edited.domains) === String(present?.domains);
+  if (!present || (wasShown && !isSelf(email))) return true;
+  return askToConfirm(t("administrators.replace-ask", { email, domains: nameScope(present.domains) }), t("save"));
+}
+
+/** Show the result of a change, and return its notice. With other rights, the user gets another page. */
+async function showResult(email, text) {
+  if (isSelf(email)) restartPage(text);
+  else await awaitReload(load());
+  return text;
+}
+
 async function save() {
   const body = form.scope === "everything" ? { everything: true } : { domains: form.domains.match(/[^\s,;]+/g) ?? [] };
-  await call("setAdministrator", {}, { ids: [picker.text.trim()], body });
+  const ids = [picker.text.trim()];
+  if (!(await mayReplace(ids[0]))) return "";
+  const { email, domains } = await call("setAdministrator", {}, { ids, body });
   fillForm({ email: "", domains: [] });
-  await load();
-  return t("account.saved");
+  return showResult(email, `${t("account.saved")} ${email}: ${nameScope(domains)}`);
 }
 
 function makeRow(administrator) {
@@ -37,12 +60,11 @@ function makeRow(administrator) {
   const remove = async () => {
     if (!(await askToConfirm(t("administrators.remove-ask", { email }), t("remove")))) return "";
     await call("removeAdministrator", {}, { ids: [email] });
-    await load();
-    return t("done");
+    return showResult(email, t("done"));
   };
   return [
     email,
-    domains?.join(", ") ?? t("administrators.everything"),
+    nameScope(domains),
     [rowButton(t("change"), email, change), rowButton(t("remove"), email, doing(remove))],
   ];
 }

@@ -6,8 +6,9 @@ import { parseOldRecord } from "./old-records.js";
 import { doing, sentence, when } from "./page.js";
 import { nameFolders, nameIdentifier, nameMailbox, nameRights } from "./profile-cards.js";
 import { html } from "./webmail/templates.js";
+import { formatStorageLimit } from "./profile-draft.js";
 import { locale, t } from "./webmail/texts/texts.js";
-import { formatSize, mediumDate } from "./webmail/times.js";
+import { mediumDate } from "./webmail/times.js";
 import { avatar } from "./webmail/views/avatar.js";
 
 /** For each sentence, the operations that it describes. */
@@ -93,7 +94,7 @@ function listChanges(given, email) {
     has("primary", "make_primary") && ["audit.primary", { email: String(given.primary ?? given.email ?? email) }],
     listing("audit.removed-aliases", "removed_aliases"),
     has("storage", "storage_quota") &&
-      (storage ? ["audit.limit", { limit: /^\d+$/.test(storage) ? formatSize(Number(storage)) : storage }] : ["audit.no-limit"]),
+      (storage ? ["audit.limit", { limit: /^\d+$/.test(storage) ? formatStorageLimit(Number(storage)) : storage }] : ["audit.no-limit"]),
     has("default_storage") && ["audit.default-limit"],
     given.targets?.length ? listing("audit.forward", "targets") : has("targets") && ["audit.no-forward"],
     has("vacation_enabled", "vacation_text") && [
@@ -117,6 +118,15 @@ function describeOperation({ action, email, mailbox, messages }, { name, values 
   const given = { ...values };
   if (name === "set_factor_requirement" && "required" in given)
     return [[given.required ? "audit.factor-required" : "audit.factor-optional", { domain: String(given.domain) }]];
+  if (/^set_(organisation|default_owner)$/.test(name) && typeof given.is_customer === "boolean") {
+    const { is_customer: isCustomer, domain, ...terms } = given;
+    const keys = domain ? ["audit.own-domain", "audit.customer"] : ["audit.own-domains", "audit.customers"];
+    const others = Object.keys(terms).length ? describeOperation({ action, email }, { name, values: { domain, ...terms } }) : [];
+    return [[keys[Number(isCustomer)], { domain }], ...others];
+  }
+  if (name === "create_organisation" && Object.keys(given).join() === "domain") return [["audit.customer", given]];
+  // Each member has a record of its own.
+  if (/^(create|update)_group$/.test(name) && given.group) return [["audit.group", { group: String(given.group) }]];
   // The usual sentence would be wrong for a dry run, and for rights that are denied.
   const key = given.dry_run || given.negative ? undefined : KEYS.get(name);
   if (key === "audit.deleted" && given.purge && email) return [["audit.purged"]];

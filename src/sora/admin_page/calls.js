@@ -51,8 +51,7 @@ const CALLS = {
   groupMembers: ["GET", "/groups"],
   createGroup: ["PUT", "/groups/{group}"],
   removeGroup: ["DELETE", "/groups/{group}"],
-  joinGroup: ["PUT", "/groups/{group}/members/{email}"],
-  leaveGroup: ["DELETE", "/groups/{group}/members/{email}"],
+  changeGroup: ["PATCH", "/groups/{group}"],
   teams: ["GET", "/teams"],
   createTeam: ["POST", "/teams"],
   domains: ["GET", "/domains"],
@@ -74,6 +73,8 @@ export class Refusal extends Error {
     super(detail);
     this.status = status;
     this.code = code;
+    /** Whether the change may have been made all the same. */
+    this.isOutcomeUnknown = status === 0 || status >= 500;
   }
 }
 
@@ -164,6 +165,16 @@ export function takeWarnings() {
   const texts = [...warnings];
   warnings.clear();
   return texts;
+}
+
+/** Wait for the reading that follows a change. Its failure is no refusal of the change, and only gives a warning. */
+export async function awaitReload(reading) {
+  try {
+    await reading;
+  } catch (error) {
+    if (!(error instanceof Refusal)) throw error;
+    warnings.add(t("error.not-reloaded", { reason: error.message }));
+  }
 }
 
 /** Return null instead of the refusal that something does not exist. */

@@ -68,12 +68,13 @@ export class Chart {
     });
     return html`<figure>
       <figcaption><h3>${title}</h3><ul>${lines.map(({ label, values }) => html`<li><b>${formatAmount(values.at(marked ?? -1), this.unit)}</b> ${label}</li>`)}</ul></figcaption>
+      <p class="scale">${formatAmount(most, this.unit)}</p>
       <svg viewBox="0 0 ${WIDTH} ${HEIGHT}" preserveAspectRatio="none" role="img" aria-label="${title}: ${ranges.join("; ")}"
         @pointermove=${point} @pointerleave=${() => this.mark(null)}>
         ${lines.map((line) => svg`<path d=${drawLine(places, line.values, most)}></path>`)}
         <path class="pointer" d=${marked === null ? "" : `M${places[marked]} 0V${HEIGHT}`}></path>
       </svg>
-      <p><span>${formatAge(ages[0] ?? 0)}</span><span>${marked === null ? `0–${formatAmount(most, this.unit)}` : formatAge(ages[marked])}</span><span>${formatAge(0)}</span></p>
+      <p><span>${formatAge(ages[0] ?? 0)}</span><span>${marked === null ? "" : formatAge(ages[marked])}</span><span>${formatAge(0)}</span></p>
     </figure>`;
   }
 }

@@ -4,6 +4,7 @@ import { call, Refusal } from "./calls.js";
 import { changed, doing, iconButton, mayChange, notify, splitAddresses, when } from "./page.js";
 import { html, live, nothing } from "./webmail/templates.js";
 import { t } from "./webmail/texts/texts.js";
+import { isPast, mediumDate } from "./webmail/times.js";
 import { icon } from "./webmail/views/icons.js";
 
 export const PAGE = 50; // rows that a list grows by
@@ -63,6 +64,11 @@ export function tag(text, kind = "") {
 export function tagState({ state, status }) {
   return state === "team" ? tag(t("kind.team")) : tag(t(`status.${state}`), status);
 }
+
+/** Whether a queued message waits for the time that its sender has chosen. The queue dates it from then. */
+export const isScheduled = ({ state, reason, created_at }) => reason === "submission" && state === "pending" && !isPast(created_at);
+
+export const describeWaiting = (one) => t(isScheduled(one) ? "queue.scheduled" : "trace.waiting", { date: mediumDate(one.next_at) });
 
 /** Return a button of a row. Screen readers also hear what it is about. */
 export function rowButton(text, subject, listener, { changes = true } = {}) {

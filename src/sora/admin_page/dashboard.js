@@ -8,7 +8,20 @@ import { showFailure } from "./controls.js";
 import { domainSection } from "./domains.js";
 import { forwardSection } from "./forwards.js";
 import { healthSection, needsAttention, watchHealth } from "./health.js";
-import { changed, dialog, doing, focusSoon, holdsBack, iconButton, notify, onChange, openDialog, state, when } from "./page.js";
+import {
+  changed,
+  dialog,
+  doing,
+  focusSoon,
+  holdsBack,
+  iconButton,
+  notify,
+  onChange,
+  openDialog,
+  showKeptNotice,
+  state,
+  when,
+} from "./page.js";
 import { askForSignIn, endSession, signInView } from "./sign-in.js";
 import { teamSection } from "./teams.js";
 import { traceSection } from "./trace.js";
@@ -185,3 +198,4 @@ if (!(await enter())) {
   isAsking = true;
   await askForSignIn(enter, trial);
 }
+showKeptNotice();

@@ -1,6 +1,6 @@
 // Restores the mail and the folders of an account that were deleted permanently.
 
-import { call } from "./calls.js";
+import { awaitReload, call, takeWarnings } from "./calls.js";
 import { card, item, itemList, rowButton } from "./controls.js";
 import { changed, mayChange, when } from "./page.js";
 import { nameMailbox } from "./profile-cards.js";
@@ -39,14 +39,17 @@ export class DeletedMail {
 
   async restore(body) {
     const { messages } = await call("restoreMessages", {}, { ids: this.ids, body });
-    await this.load();
-    return t("deleted.restored", { count: messages });
+    return this.showRestored(messages);
   }
 
   async restoreMailbox(mailbox) {
     const { messages, subfolders } = await call("restoreMailbox", {}, { ids: this.ids, body: { mailbox } });
-    await this.load();
-    return t("deleted.restored", { count: subfolders.reduce((sum, one) => sum + one.messages, messages) });
+    return this.showRestored(subfolders.reduce((sum, one) => sum + one.messages, messages));
+  }
+
+  async showRestored(count) {
+    await awaitReload(this.load());
+    return [t("deleted.restored", { count }), ...takeWarnings()].join(" ");
   }
 
   messageRow(message) {

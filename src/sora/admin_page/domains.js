@@ -2,23 +2,26 @@
 
 import { accountSection } from "./accounts.js";
 import { call, getDomain, ignoreMissing, Refusal } from "./calls.js";
-import { card, checkbox, field, PagedList, rowButton, select, showFailure, table } from "./controls.js";
+import { card, checkbox, field, PagedList, rowButton, select, showFailure, table, tag } from "./controls.js";
 import { openNewDomain } from "./joining.js";
 import { askToConfirm, changed, doing, findDomain, focusSoon, mayChange, when } from "./page.js";
 import { html } from "./webmail/templates.js";
+import { formatStorageLimit } from "./profile-draft.js";
 import { locale, t } from "./webmail/texts/texts.js";
 import { formatSize } from "./webmail/times.js";
 import { icon } from "./webmail/views/icons.js";
 
 const PAGE = 100; // domains that the list grows by
 const STATES = ["prepared", "active", "locked", "ended"];
+/** The kind of tag for each state of a DNS record. */
+const DNS_TAGS = { set: "active", different: "suspended", missing: "deleted", unknown: "" };
 
 const form = { domain: "" };
 /** The domain whose records are shown: `domain`, `records`, `required`, `terms`, `plan`. */
 let opened = null;
 
 const list = new PagedList(async (_, after) => {
-  const answer = await call("domains", { limit: PAGE, after });
+  const answer = await call("domains", { limit: PAGE, after, with_storage: true });
   return [answer.domains, answer.next_after];
 });
 
@@ -29,6 +32,10 @@ async function loadTerms(domain) {
     if (error instanceof Refusal && error.status === 404) return { domains: [domain], contact: "", strangers: false };
     throw error;
   });
+  return makeTerms(domain, saved);
+}
+
+function makeTerms(domain, saved) {
   // A further domain is activated by itself.
   if (saved.state === "active" && saved.prepared_domains?.includes(domain)) saved.state = "prepared";
   const limits = { max_accounts: saved.max_accounts ?? "", max_recipients: saved.max_recipients ?? "" };
@@ -44,8 +51,7 @@ async function saveTerms(shown) {
     const question = `${draft.domains.join(", ")}: ${t(`terms.${body.state}`)}`;
     if (!(await askToConfirm(question, t("save"), t(`terms.${body.state}-about`)))) return "";
   }
-  await call("setOrganisation", {}, { ids: [shown.domain], body });
-  shown.terms = await loadTerms(shown.domain);
+  shown.terms = makeTerms(shown.domain, await call("setOrganisation", {}, { ids: [shown.domain], body }));
   return t("done");
 }
 
@@ -72,7 +78,7 @@ async function loadPlan(domain) {
 
 function planCard({ domain, domains, state, accounts, max_accounts, max_recipients, quota }) {
   const formatLimit = (limit) => limit?.toLocaleString(locale) ?? t("limit.none");
-  const storage = quota.limits.storage === null ? t("limit.none") : formatSize(quota.limits.storage);
+  const storage = quota.limits.storage === null ? t("limit.none") : formatStorageLimit(quota.limits.storage);
   const facts = [
     ["status", t(`terms.${state}`)],
     ["section.accounts", Object.values(accounts).reduce((sum, count) => sum + count).toLocaleString(locale)],
@@ -107,17 +113,21 @@ async function changeRule(shown) {
   const { domain, required } = shown;
   if (!required && !(await askToConfirm(t("domains.require-ask", { domain }), t("domains.require"), t("factor.programs"))))
     return "";
-  await call("setFactorRule", {}, { ids: [domain], body: { required: !required } });
-  shown.required = !required;
+  shown.required = (await call("setFactorRule", {}, { ids: [domain], body: { required: !required } })).required;
   return t("done");
+}
+
+async function checkRecords(shown) {
+  shown.records = (await call("dns", { check: true }, { ids: [shown.domain] })).records;
 }
 
 function domainCard(shown) {
   const { domain, records, required } = shown;
-  const row = ({ name, type, value }) => [
+  const row = ({ name, type, value, state, found }) => [
     name,
     type,
-    html`<code>${value}</code>`,
+    html`<code>${value}</code>${when(state, () => html`<p class="about">
+      ${tag(t(`dns.${state}`), DNS_TAGS[state])}${when(state === "different", () => found.join(" · "))}</p>`)}`,
     when(navigator.clipboard, () =>
       rowButton(
         t("copy"),
@@ -131,7 +141,8 @@ function domainCard(shown) {
   const isPrepared = owner?.state === "prepared" || owner?.prepared_domains?.includes(domain);
   const noDkim = getDomain() ? t("domains.ask-for-dkim") : t("domains.no-dkim", { domain });
   return html`<section class="card">
-      <h2 id="records-title" tabindex="-1">${t("domains.records", { domain })}</h2>
+      <div class="top"><h2 id="records-title" tabindex="-1">${t("domains.records", { domain })}</h2>
+        <button type="button" class="outlined" @click=${doing(() => checkRecords(shown))}>${t("dns.check")}</button></div>
       <p class="about">${t("domains.about")}</p>
       ${when(!records.some(({ name }) => name.includes("._domainkey.")), () => html`<p class="remark">${noDkim}</p>`)}
       ${when(isPrepared, () => html`<p class="remark warning" role="note">${t("domains.prepared", { domain })}</p>`)}
@@ -147,7 +158,7 @@ function domainCard(shown) {
     </section>`;
 }
 
-function makeRow({ domain, accounts }) {
+function makeRow({ domain, accounts, storage }) {
   const listAccounts = () => {
     accountSection.chooseDomain(domain);
     location.hash = "/accounts";
@@ -159,6 +170,7 @@ function makeRow({ domain, accounts }) {
   return [
     domain,
     accounts.toLocaleString(locale),
+    storage ? formatSize(storage) : "–",
     buttons.map(([text, listener]) => rowButton(text, domain, listener, { changes: false })),
   ];
 }
@@ -170,6 +182,7 @@ export const domainSection = {
   open: () => (getDomain() ? openDomain(getDomain()) : list.load()),
 
   view() {
+    const columns = [t("domain"), [t("section.accounts"), "number"], [t("storage"), "number"], ""];
     return html`<div class="head"><h1>${t("section.domains")}</h1>
         ${when(mayChange() && !getDomain(), () => html`<div class="head-buttons">
           <button type="button" class="primary" @click=${() => openNewDomain(showNewDomain)}>
@@ -186,7 +199,7 @@ export const domainSection = {
           ${field(t("domains.any"), form, "domain", { id: "wanted-domain", required: true })}<button
             class="outlined">${t("domains.open")}</button>
         </form>
-        <div class="card rows">${table("domains", [t("domain"), [t("section.accounts"), "number"], ""], list.rows.map(makeRow))}${list.footer(t("domains.none"))}</div>`,
+        <div class="card rows">${table("domains", columns, list.rows.map(makeRow))}${list.footer(t("domains.none"))}</div>`,
       )}`;
   },
 };

@@ -1,6 +1,6 @@
 // Forwards and lists: their table, and the form that makes or changes one.
 
-import { call, getDomain, ignoreMissing, Refusal } from "./calls.js";
+import { awaitReload, call, getDomain, ignoreMissing, Refusal } from "./calls.js";
 import { checkbox, field, PAGE, PagedList, rowButton, select, table, tag, textArea } from "./controls.js";
 import {
   askToConfirm,
@@ -84,7 +84,7 @@ class ForwardForm {
       call("setForward", {}, { ids, body: { ...body, new_domain } }),
     );
     closeDialog();
-    await list.load();
+    await awaitReload(list.load());
     notify(
       missing.length ? t("forward.saved-missing", { targets: missing.join(", ") }) : t("forward.saved", { email }),
       missing.length > 0,
@@ -118,7 +118,7 @@ function openForm(forward = null) {
 async function remove({ email, is_list }) {
   if (!(await askToConfirm(t(is_list ? "account.delete-ask" : "forward.end-ask", { email }), t("delete")))) return "";
   await call("removeForward", {}, { ids: [email] });
-  await list.load();
+  await awaitReload(list.load());
   return t("done");
 }
 

@@ -2,7 +2,7 @@
 
 import { call, Refusal } from "./calls.js";
 import { Chart } from "./charts.js";
-import { rowButton, select, table } from "./controls.js";
+import { describeWaiting, isScheduled, rowButton, select, table } from "./controls.js";
 import { askToConfirm, changed, doing, mayChange, when } from "./page.js";
 import { html } from "./webmail/templates.js";
 import { locale, t } from "./webmail/texts/texts.js";
@@ -30,7 +30,7 @@ function formatDuration(seconds) {
   return Math.ceil(seconds / size).toLocaleString(locale, { style: "unit", unit, unitDisplay: "long" });
 }
 
-/** One part of the section, with its last answer. `rounds`: it is read at every so many looks. */
+/** One part of the section, with its last answer. With `rounds` of 2, only every second refresh reads it. */
 class HealthPart {
   answer = null;
   failure = "";
@@ -184,22 +184,22 @@ const changingQueue = (change) =>
     return t("done");
   });
 
-function makeQueueRow({ id, recipient, sender, reason, state, next_at, created_at, attempts, error }) {
+function makeQueueRow(message) {
+  const { id, recipient, sender, reason, state, created_at, attempts, error } = message;
+  const isEarly = isScheduled(message);
+  const confirmEarly = () => askToConfirm(t("queue.send-ask", { recipient }), t("queue.send"), describeWaiting(message));
+  const retry = async () => (!isEarly || (await confirmEarly())) && call("retry", {}, { ids: [id] });
   const drop = async () =>
     (await askToConfirm(t("queue.delete-ask", { recipient }), t("delete"))) && call("drop", {}, { ids: [id] });
   return [
     html`${recipient}<p class="about">${t(`queue.${{ redirect: "forward", submission: "submission" }[reason] ?? "automatic"}`)}</p>`,
     sender || "–",
-    html`${state === "failed" ? t("state.given-up") : t("trace.waiting", { date: mediumDate(next_at) })}<p
+    html`${state === "failed" ? t("state.given-up") : describeWaiting(message)}<p
       class="about">${error}</p>`,
     count(attempts),
-    mediumDate(created_at),
+    isEarly ? "–" : mediumDate(created_at),
     [
-      rowButton(
-        t("queue.retry"),
-        recipient,
-        changingQueue(() => call("retry", {}, { ids: [id] })),
-      ),
+      rowButton(t(isEarly ? "queue.send" : "queue.retry"), recipient, changingQueue(retry)),
       rowButton(t("delete"), recipient, changingQueue(drop)),
     ],
   ];

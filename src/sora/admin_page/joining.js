@@ -5,10 +5,9 @@ import { AddressPicker, field, suggestAccounts } from "./controls.js";
 import { consequences, openSteps } from "./guided-steps.js";
 import { closeDialog, confirmNewDomain, dialog, makeAccountLink, openDialog, sentence, splitAddresses, when } from "./page.js";
 import { generatePassword, limitFields, membershipFields, nameFolders, passwordField, receivedFolders } from "./profile-cards.js";
-import { isGroup, NO_PROFILE, ProfileDraft } from "./profile-draft.js";
+import { formatStorageLimit, isGroup, NO_PROFILE, ProfileDraft } from "./profile-draft.js";
 import { html } from "./webmail/templates.js";
 import { t } from "./webmail/texts/texts.js";
-import { formatSize } from "./webmail/times.js";
 
 class Joining {
   draft = new ProfileDraft(NO_PROFILE);
@@ -77,7 +76,7 @@ class Joining {
       ["inbox", sentence("join.receives", { addresses: [draft.primary, ...draft.addresses].join(", ") })],
       this.replacesDeleted && ["trash", t("join.replaces")],
       ["key", t(draft.password ? "join.password" : "join.no-password")],
-      storage && ["archive", sentence("join.storage", { limit: formatSize(storage) })],
+      storage && ["archive", sentence("join.storage", { limit: formatStorageLimit(storage) })],
       ["list", lists ? sentence("join.lists", { lists }) : t("join.no-lists")],
       groups && ["people", sentence("join.groups", { groups })],
       ...[...Map.groupBy(draft.received, (one) => one.owner)].map(([owner, shares]) => [

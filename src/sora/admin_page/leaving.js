@@ -6,6 +6,7 @@ import { consequences, openSteps } from "./guided-steps.js";
 import { changed, findDomain, sentence, when } from "./page.js";
 import { nameIdentifier } from "./profile-cards.js";
 import { html, live } from "./webmail/templates.js";
+import { hasAbsenceEnded } from "./profile-draft.js";
 import { t } from "./webmail/texts/texts.js";
 
 const join = (names) => [...new Set(names)].join(", ");
@@ -30,7 +31,7 @@ class Leaving {
     // The steps replace the earlier choices, so they begin with these.
     this.mail = profile.account.refuses_mail ? "refuse" : "forward";
     this.picker.text = profile.forward?.targets[0] ?? "";
-    this.hasReply = profile.vacation?.enabled ?? false;
+    this.hasReply = Boolean(profile.vacation?.enabled) && !hasAbsenceEnded(profile);
     this.reply = this.hasReply ? profile.vacation.text : "";
   }
 

@@ -7,10 +7,11 @@ import { icon } from "./webmail/views/icons.js";
 import { parseAddresses } from "./webmail/writing/typed-addresses.js";
 
 const NOTICE_TIME = 10_000; // milliseconds for which good news is shown
+const KEPT_NOTICE = "sora-notice";
 const MARK = "\uE000"; // surrounds the names of values in a sentence
 
 export const state = {
-  /** The key or the person: `name`, `access`, `domains`; null: nobody has signed in. */
+  /** The key or the person: `name`, `access`, `domains`, `password_min_length`; null: nobody has signed in. */
   rights: null,
   notice: { text: "", isWrong: false },
   /** The view of the open dialog, and that of a question above it. */
@@ -69,6 +70,17 @@ export function notify(text, isWrong = false) {
   changed();
 }
 
+/** Load the page anew, and show a notice there. */
+export function restartPage(text) {
+  sessionStorage.setItem(KEPT_NOTICE, text);
+  location.reload();
+}
+
+export function showKeptNotice() {
+  if (sessionStorage.getItem(KEPT_NOTICE)) notify(sessionStorage.getItem(KEPT_NOTICE));
+  sessionStorage.removeItem(KEPT_NOTICE);
+}
+
 /** Return a text in which the values, except for `count`, stand out. */
 export function sentence(key, values = {}) {
   const marks = Object.entries(values).map(([name, value]) => [name, name === "count" ? value : MARK + name + MARK]);
@@ -78,7 +90,7 @@ export function sentence(key, values = {}) {
 
 /** Say why a change was not made. Without an answer, or after a failure of the server, that is not known. */
 export function describeRefusal(error) {
-  return t(error.status === 0 || error.status >= 500 ? "error.unknown" : "error.refused", { reason: error.message });
+  return t(error.isOutcomeUnknown ? "error.unknown" : "error.refused", { reason: error.message });
 }
 
 /**
@@ -192,15 +204,19 @@ export function askToConfirm(question, label, explanation = "") {
   });
 }
 
-/** Make a call that assigns addresses, and ask before one becomes the first of its domain. `send` gets the permission. */
-export async function confirmNewDomain(send) {
+/**
+ * Make a call that assigns addresses, and ask before one becomes the first of its domain.
+ * `send` gets the permission. `declined` collects the domains that the user is not asked about again.
+ */
+export async function confirmNewDomain(send, declined = new Set()) {
   try {
     return await send(false);
   } catch (error) {
     if (error.code !== "NewDomain") throw error;
     const [domain] = error.message.split(" ");
-    if (!(await askToConfirm(t("new-domain.ask", { domain }), t("new-domain.do"), t("new-domain.about", { domain }))))
-      throw error;
-    return send(true);
+    const ask = () => askToConfirm(t("new-domain.ask", { domain }), t("new-domain.do"), t("new-domain.about", { domain }));
+    if (!declined.has(domain) && (await ask())) return send(true);
+    declined.add(domain);
+    throw error;
   }
 }

@@ -1,13 +1,12 @@
 // The parts of the form for an account. Each shows and changes a `ProfileDraft`.
 
 import { card, checkbox, field, item, itemList, removeButton, rowButton, select, tag, textArea } from "./controls.js";
-import { changed, mayChange, when } from "./page.js";
-import { isGroup, LEVELS, LIMIT_UNITS } from "./profile-draft.js";
-import { html, live, nothing } from "./webmail/templates.js";
+import { changed, mayChange, state, when } from "./page.js";
+import { formatStorageLimit, hasAbsenceEnded, isGroup, LEVELS, LIMIT_UNITS } from "./profile-draft.js";
+import { html, live } from "./webmail/templates.js";
 import { t } from "./webmail/texts/texts.js";
-import { formatSize } from "./webmail/times.js";
+import { findEarliestEnd, formatSize, mediumDate } from "./webmail/times.js";
 
-const PASSWORD_MIN = 8; // as in the webmail
 const PASSWORD_LETTERS = "abcdefghijkmnpqrstuvwxyz23456789"; // 32, without those that look alike
 const NEARLY_FULL = 0.9;
 const FOLDERS_NAMED = 4;
@@ -32,8 +31,9 @@ const dropFrom =
     (draft[name] = draft[name].filter((one) => !values.includes(one)));
 
 export function makePassword() {
-  const letters = [...crypto.getRandomValues(new Uint8Array(20))].map((value) => PASSWORD_LETTERS[value % 32]);
-  return letters.join("").match(/.{5}/g).join("-");
+  const length = Math.max(23, state.rights.password_min_length);
+  const letters = [...crypto.getRandomValues(new Uint8Array(length))].map((value) => PASSWORD_LETTERS[value % 32]);
+  return letters.map((letter, at) => (at % 6 === 5 ? "-" : letter)).join("");
 }
 
 export function generatePassword(draft) {
@@ -43,14 +43,14 @@ export function generatePassword(draft) {
 }
 
 export function passwordField(draft, label) {
+  const count = state.rights.password_min_length;
   const type = (event) => {
     draft.password = event.target.value;
     changed();
   };
   return html`<div class="adding">
-    <label class="grow">${label}<input id="password" type=${draft.showsPassword ? "text" : "password"} minlength=${PASSWORD_MIN}
-      maxlength="72"
-      placeholder=${t("password.rule", { count: PASSWORD_MIN })} autocomplete="new-password" spellcheck="false"
+    <label class="grow">${label}<input id="password" type=${draft.showsPassword ? "text" : "password"} minlength=${count}
+      placeholder=${t("password.rule", { count })} autocomplete="new-password" spellcheck="false"
         .value=${live(draft.password)} @input=${type}></label>
     <button type="button" id="generate" class="outlined" @click=${() =>
       generatePassword(draft)}>${t("password.generate")}</button>
@@ -113,7 +113,7 @@ export function storageCard(draft) {
     t("storage"),
     html`
     <p class="usage"><b>${limits.storage === null ? t("storage.used", { used }) : t("storage.used-of",
-      { used, limit: formatSize(limits.storage) })}</b>
+      { used, limit: formatStorageLimit(limits.storage) })}</b>
       <span class="about">${t("storage.messages", { count: messages })}</span></p>
     ${when(
       limits.storage !== null,
@@ -161,6 +161,10 @@ export function absenceCard(draft) {
     html`
     ${checkbox(t("absence.answer"), draft, "isAway", "away")}
     ${when(
+      !draft.isAway && hasAbsenceEnded(draft.profile) && draft.profile.vacation.enabled,
+      () => html`<p class="about">${t("absence.ended", { date: mediumDate(draft.profile.vacation.ends_at) })}</p>`,
+    )}
+    ${when(
       draft.isAway && draft.status === "suspended" && draft.profile.account.state !== "left",
       () => html`<p class="remark">${t("absence.suspended")}</p>`,
     )}
@@ -169,7 +173,7 @@ export function absenceCard(draft) {
       () => html`
       <div class="beside">
         ${field(t("absence.first"), draft, "firstDay", { id: "first-day", type: "date" })}
-        ${field(t("absence.last"), draft, "lastDay", { id: "last-day", type: "date", min: draft.firstDay || nothing })}
+        ${field(t("absence.last"), draft, "lastDay", { id: "last-day", type: "date", min: findEarliestEnd(draft.firstDay) })}
       </div>
       ${field(t("subject"), draft, "subject", { id: "away-subject" })}
       ${textArea(t("text"), draft, "text", { id: "away-text", required: true })}`,

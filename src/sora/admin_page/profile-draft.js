@@ -3,10 +3,13 @@
 import { call, Refusal } from "./calls.js";
 import { AddressPicker, suggestAccounts, suggestGroups } from "./controls.js";
 import { completeTarget, findDomain } from "./page.js";
-import { t } from "./webmail/texts/texts.js";
-import { toMoment } from "./webmail/times.js";
+import { locale, t } from "./webmail/texts/texts.js";
+import { isPast, toDay, toMoment } from "./webmail/times.js";
 
-export const LIMIT_UNITS = { MB: 1e6, GB: 1e9, TB: 1e12 };
+const DECIMAL_UNITS = { MB: 1e6, GB: 1e9, TB: 1e12 };
+/** The units of `sora-admin` and of imported tables. */
+const BINARY_UNITS = { MiB: 2 ** 20, GiB: 2 ** 30, TiB: 2 ** 40 };
+export const LIMIT_UNITS = { ...DECIMAL_UNITS, ...BINARY_UNITS };
 /** The levels of the webmail, with their rights (RFC 4314). */
 export const LEVELS = { read: "lrs", edit: "lrswipkxte", manage: "lrswipkxtea" };
 
@@ -25,16 +28,25 @@ function addOnce(list, value) {
   if (!list.includes(value)) list.push(value);
 }
 
-/** Return the local day of a moment. */
-function toDay(moment) {
-  const date = new Date(moment);
-  return new Date(date.getTime() - date.getTimezoneOffset() * 60_000).toISOString().slice(0, 10);
+/** Return the unit in which a limit is a round number. */
+function chooseUnit(limit) {
+  const units = limit % BINARY_UNITS.MiB ? DECIMAL_UNITS : BINARY_UNITS;
+  return Object.keys(units).findLast((unit) => limit >= units[unit]) ?? "MB";
 }
 
+export function formatStorageLimit(limit) {
+  const unit = chooseUnit(limit);
+  return `${(limit / LIMIT_UNITS[unit]).toLocaleString(locale)} ${unit}`;
+}
+
+export const hasAbsenceEnded = ({ vacation }) => isPast(vacation?.ends_at);
+
 function makeFields(profile) {
-  const { account, forward, vacation, quota } = profile;
+  const { account, forward, quota } = profile;
+  // An absence that has ended is off, and its dates must not limit the next one.
+  const vacation = hasAbsenceEnded(profile) ? { subject: profile.vacation.subject, text: profile.vacation.text } : profile.vacation;
   const limit = quota.limits.storage;
-  const limitUnit = limit === null ? "GB" : (Object.keys(LIMIT_UNITS).findLast((unit) => limit >= LIMIT_UNITS[unit]) ?? "MB");
+  const limitUnit = limit === null ? "GB" : chooseUnit(limit);
   return {
     name: profile.name,
     status: account.status,
@@ -174,7 +186,8 @@ export class ProfileDraft {
       ...(isLimitChanged &&
         { default: { default_storage: true }, none: { storage: null }, own: { storage } }[this.limitKind]),
       ...(differs("keepCopy") && { keep_copy: this.keepCopy }),
-      ...(differs("isAway") && { vacation_enabled: this.isAway }),
+      ...((differs("isAway") || differs("lastDay")) && { vacation_enabled: this.isAway }),
+      ...(this.isAway && hasAbsenceEnded(this.profile) && { vacation_starts_at: null, vacation_ends_at: null }),
       ...(differs("firstDay") && { vacation_starts_at: this.firstDay ? toMoment(this.firstDay) : null }),
       ...(differs("lastDay") && { vacation_ends_at: this.lastDay ? toMoment(this.lastDay, 1) : null }),
       ...(differs("subject") && { vacation_subject: this.subject }),

@@ -1,6 +1,6 @@
 // Team mailboxes and groups: their tables, and the forms that make them.
 
-import { call, getDomain, Refusal } from "./calls.js";
+import { awaitReload, call, getDomain, Refusal } from "./calls.js";
 import {
   AddressPicker,
   field,
@@ -120,7 +120,7 @@ function openTeamForm() {
       await call("createTeam", {}, { body: { ...body, existing: true } });
     }
     closeDialog();
-    await teams.load();
+    await awaitReload(teams.load());
     notify(t("teams.created", { email }));
   };
   const hint = `support@${getDomain() ?? "example.org"}`;
@@ -134,37 +134,32 @@ function openTeamForm() {
 /** Open the form that changes a group, or with null makes one. @param {Group | null} group */
 function openGroupForm(group) {
   const form = new MembersForm(false);
-  // After a refusal, the form goes on from what was saved.
-  const saved = { name: group?.group ?? "", members: new Set(group?.members) };
-  Object.assign(form, { address: saved.name, members: [...saved.members] });
-  const saveChanges = async () => {
-    const { address, members } = form.readFields();
-    saved.name ||= (await call("createGroup", {}, { ids: [address] })).group;
-    for (const member of [...saved.members].filter((one) => !members.includes(one))) {
-      await call("leaveGroup", {}, { ids: [saved.name, member] });
-      saved.members.delete(member);
-    }
-    for (const member of members.filter((one) => !saved.members.has(one))) {
-      await call("joinGroup", {}, { ids: [saved.name, member] });
-      saved.members.add(member);
-    }
-  };
+  const before = group?.members ?? [];
+  Object.assign(form, { address: group?.group ?? "", members: before });
   const save = async () => {
-    await saveChanges().finally(() => groups.load());
+    const { address, members } = form.readFields();
+    const changes = {
+      added_members: members.filter((one) => !before.includes(one)),
+      removed_members: before.filter((one) => !members.includes(one)),
+    };
+    const ids = [address];
+    const saved = await (group ? call("changeGroup", {}, { ids, body: changes }) : call("createGroup", {}, { ids, body: { members } }));
     closeDialog();
-    notify(t("groups.saved", { group: saved.name }));
+    await awaitReload(teamSection.open());
+    notify(t("groups.saved", { group: saved.group }));
   };
   const hint = `sales@${getDomain() ?? "example.org"}`;
   const drawFields = () =>
-    when(!saved.name, () => field(t("name"), form, "address", { id: "group-name", required: true, hint }));
-  form.open(saved.name || t("groups.new"), drawFields, save);
+    html`${when(!group, () => field(t("name"), form, "address", { id: "group-name", required: true, hint }))}
+      <p class="remark">${t("groups.no-mail", { section: t("section.addresses") })}</p>`;
+  form.open(group?.group ?? t("groups.new"), drawFields, save);
 }
 
 /** @param {string} group */
 async function deleteGroup(group) {
   if (!(await askToConfirm(t("groups.delete-ask", { group }), t("delete"), t("groups.delete-about")))) return "";
   await call("removeGroup", {}, { ids: [group] });
-  await Promise.all([teams.load(), groups.load()]);
+  await awaitReload(teamSection.open());
   return t("done");
 }
 

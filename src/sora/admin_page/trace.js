@@ -1,7 +1,7 @@
 // "Where is my message?": what happened to a message, in plain words and without its content.
 
 import { call, ignoreMissing } from "./calls.js";
-import { field, PAGE, PagedList, select, tag } from "./controls.js";
+import { describeWaiting, field, PAGE, PagedList, select, tag } from "./controls.js";
 import { changed, doing, makeAccountLink, sentence, when } from "./page.js";
 import { nameMailbox } from "./profile-cards.js";
 import { html } from "./webmail/templates.js";
@@ -176,7 +176,7 @@ function waitingStory(one) {
   const isFailed = one.state === "failed";
   const events = [
     describeOrigin(one.reason),
-    isFailed ? ["junk", t("trace.given-up")] : ["clock", t("trace.waiting", { date: mediumDate(one.next_at) })],
+    isFailed ? ["junk", t("trace.given-up")] : ["clock", describeWaiting(one)],
     one.error && ["reply", t("trace.last-answer", { reason: one.error })],
   ];
   return story(

@@ -54,6 +54,8 @@ class AccountListTests(AdminPageTests):
         open_imap(user, DORA, user.read("dialog code")).logout()
         user.see("Close", "dialog .buttons")
         user.click("Close")
+        user.see("Close without saving the passwords?")
+        user.tick("#agree")
 
     def sort_by_storage(self, user: AdminPageUser) -> None:
         """The largest account comes first, and equal ones follow by address, page by page."""
@@ -74,7 +76,7 @@ class AccountListTests(AdminPageTests):
         """A limit is shown in the unit that fits it."""
         user.click(f"Change: {CARL}")
         user.browser.wait("document.querySelector('#quota').value + document.querySelector('#quota-unit').value")
-        self.assertEqual(user.browser.run("document.querySelector('#quota-unit').value"), "GB")
+        self.assertEqual(user.browser.run("document.querySelector('#quota-unit').value"), "GiB")
         user.fill(quota="2.5")
         user.choose("#quota-unit", "TB")
         user.click("Save")
