@@ -15,8 +15,8 @@ def web_server(invocation: Invocation, *, kind: str) -> None:
     With them, it passes on the webmail, JMAP, the settings for mail clients, and the requests by which sora gets its
     certificates. Those for Traefik are only for the host of compose.yaml.
     """
-    from sora.host.container.engine import WEB_SERVER_STEP
     from sora.host.setup import host
+    from sora.host.setup.container_engine import WEB_SERVER_STEP
     from sora.host.setup.web_server import SETTINGS_MAKERS, find_routes
 
     configuration = invocation.load_configuration()

@@ -14,10 +14,10 @@ from typing import Final
 from sora.admin.terminal import print_text
 from sora.core.errors import Impossible, SoraError
 from sora.host.container import volumes
-from sora.host.container.engine import EXEC_COMMAND
 from sora.host.container.image_settings import update_settings
 from sora.host.container.variables import HostVariables, follow_variables, read_variables, record_variables
 from sora.host.setup import filter_resolver, host, postfix_domains, sender_rewriting, spam_filter, unit
+from sora.host.setup.container_engine import EXEC_COMMAND
 from sora.storage.disk.root_access import write_file_safely
 
 PASSWORD_FILE: Final = Path("/etc/sora-host/first-password")

@@ -14,7 +14,7 @@ from sora.host.checks.sender_policy import (
     find_invalid_term,
     list_sender_policies,
 )
-from sora.host.container.engine import NAME_SERVER_STEP
+from sora.host.setup.container_engine import NAME_SERVER_STEP
 from sora.net.dns_client import DnsUnavailable
 from sora.protocols.autoconfig.records import make_records
 

@@ -32,7 +32,7 @@ from sora.host.checks.examined_service import (
 )
 from sora.host.checks.host_probe import DiskSpace, ServedCertificate, find_local_address
 from sora.host.configuration_check import RemarkSeverity, check_configuration, is_expiry_near
-from sora.host.container import engine
+from sora.host.setup import container_engine as engine
 from sora.host.setup.configuration import WEB_PORT
 from sora.host.setup.host import HostCommandFailed
 from sora.host.setup.self_test import TrialFailed

@@ -15,8 +15,9 @@ import attrs
 from sora.config.load import SecretRequirement, load_configuration, parse_configuration
 from sora.config.model import Configuration
 from sora.core.errors import ConfigurationInvalid, Impossible
-from sora.host.container import engine, volumes
+from sora.host.container import volumes
 from sora.host.setup import answers, configuration, host, unit
+from sora.host.setup import container_engine as engine
 from sora.host.setup.files import TextFile
 from sora.storage.disk.object_store import STORE_FOLDERS
 from sora.storage.disk.root_access import write_file_safely

@@ -16,9 +16,9 @@ from sora.config.model import Configuration
 from sora.config.servers import CHALLENGES, HTTP_API, USER_API, ServerSection
 from sora.core.errors import ConfigurationInvalid
 from sora.core.mail_service import JMAP, SUBMISSION
-from sora.host.container.engine import WEB_SERVER_STEP
 from sora.host.setup import host
 from sora.host.setup.answers import MailSite
+from sora.host.setup.container_engine import WEB_SERVER_STEP
 from sora.host.setup.sender_rewriting import RELAY_ADDRESS
 from sora.host.setup.spam_filter import TRAINING_URL
 from sora.host.setup.toml_editing import format_list, format_string, set_setting

@@ -17,7 +17,7 @@ from sora.app.hostname import find_hostname
 from sora.config.location import format_config_option
 from sora.config.model import Configuration
 from sora.config.servers import AUTOCONFIG, CHALLENGES
-from sora.host.container import engine
+from sora.host.setup import container_engine as engine
 from sora.host.setup import host
 from sora.host.setup.configuration import TLS_FOLDER, find_certificate_files, find_proxied_webmail
 

@@ -6,7 +6,7 @@ import yaml
 from twisted.trial import unittest
 
 from sora.config.load import SecretRequirement, parse_configuration
-from sora.host.container import engine
+from sora.host.setup import container_engine as engine
 from sora.host.setup import host, web_server
 from tests.support.programs import CHECKOUT
 from tests.unit.host.container.example_host import make_host_text
