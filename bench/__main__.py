@@ -11,6 +11,7 @@ from pathlib import Path
 import attrs
 
 from bench.installation import run_installation_benchmark
+from bench.instructions import run_instruction_count
 from bench.machine import count_processors, describe_machine, read_load_averages
 from bench.measurement import BenchmarkSizes
 from bench.report import (
@@ -85,6 +86,8 @@ def _parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
     installation = parser.add_argument_group("the settings of the guides")
     installation.add_argument("--installation", action="store_true", help="measure this; with --workers and --checkout")
     installation.add_argument("--mbox", type=Path, metavar="FILE", help="the stored mail (default: 12 MB, generated)")
+    counts = parser.add_argument_group("the instructions of store, append, deliver and phone")
+    counts.add_argument("--instructions", action="store_true", help="count them; with --only, --settings, --checkout")
     options = parser.parse_args(arguments)
     if not 0 <= options.sync_ms <= _SYNC_MS_MAX:
         parser.error(f"--sync-ms must be from 0 to {_SYNC_MS_MAX}")
@@ -156,6 +159,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return run_distance_benchmark(options)
     if options.installation:
         return run_installation_benchmark(options)
+    if options.instructions:
+        return run_instruction_count(options)
     if options.list:
         sys.stdout.writelines(
             f"{name:24} per {workload.item}{', repeated' if workload.is_repeated else ''}\n"

@@ -100,6 +100,10 @@ class ProcessTree:
             pid = parent
         return self.default_group
 
+    def list_pids(self) -> list[int]:
+        """Return the running processes."""
+        return sorted(self._read_processes())
+
     def read_cpu(self) -> dict[str, float]:
         """Return the CPU seconds that each group has used, ended children included."""
         total: dict[str, float] = {}

@@ -25,7 +25,6 @@ FILTER_SCRIPT = 'require "fileinto";\n' + "".join(
 """A Sieve script of 20 rules, such as a settings page writes. No rule matches, so that the server tries all of them."""
 _CACHED_PAGES_MAX = 0.01
 """The share of a server's pages that may remain in the page cache for a cold start."""
-_START_TIMEOUT = 60.0
 _STOP_TIMEOUT = 40.0
 
 
@@ -87,6 +86,9 @@ class Server:
     """The largest number of sessions in IDLE that the benchmark opens."""
     only_text_searches = False
     """Whether the server is measured only in the workloads that use a text index."""
+    start_timeout = 60.0
+    launcher: Sequence[str] = ()
+    """The words that stand before the server's command."""
     slow_sync: SlowSync | None = None
     """The library that the server's processes preload; None: syncs take as long as the disk needs."""
 
@@ -181,7 +183,7 @@ class Server:
         output = self.directory / "output.log"
         with output.open("ab") as log:
             self._process = subprocess.Popen(  # noqa: S603  our own arguments
-                command,
+                [*self.launcher, *command],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -189,7 +191,7 @@ class Server:
                 env=None if self.slow_sync is None else self.slow_sync.environment,
                 start_new_session=True,
             )
-        deadline = time.monotonic() + _START_TIMEOUT
+        deadline = time.monotonic() + self.start_timeout
         for address, has_greeting in ((self.imap, True), (self.lmtp, True), (self.imaps, False)):
             while True:
                 with contextlib.suppress(OSError), socket.create_connection(address, timeout=5) as sock:

@@ -133,7 +133,7 @@ class SoraServer(Server):
         self._configuration_file.write_text(text + self._settings, "utf-8")
         command = [str(self._python), "-m", "twisted", "--log-level=warn"]
         if (twistd := self._python.with_name("twistd")).exists():
-            command = [str(twistd), "--nodaemon", "--pidfile=", f"--logfile={self.directory / 'twistd.log'}"]
+            command = [str(twistd), "--nodaemon", "--pidfile=", "--logfile=-"]
         self.start_process([*command, "sora", "--config", str(self._configuration_file)])
 
     def add_users(self, first: int, last: int) -> None:
