@@ -20,6 +20,8 @@ _COMMAND_LINE_HEAD: Final = f"""\
 All commands of `{NAME}`. `{NAME} COMMAND --help` describes their arguments and options, `{NAME} manual`
 prints them all. [Use `{NAME}`](../operate/sora-admin.md) has the options of all commands and the exit codes.
 
+Every command also takes `--cell`, and all but `completion`, `manual`, `quickstart` and `web-server` take `--json`.
+
 `make docs` writes this page from `src/sora/admin`.
 
 """
@@ -31,7 +33,7 @@ their parameters, bodies and answers.
 
 `make docs` writes this page from `src/sora/administration/operations` and `src/sora/servers/user_api`.
 """
-_COMMON_OPTIONS: Final = frozenset({"--config", "--state"})
+_COMMON_OPTIONS: Final = frozenset({"--config", "--state", "--cell", "--json"})
 
 
 def _make_command_row(typed: str, command: click.Command) -> tuple[str, str, str]:

@@ -22,7 +22,7 @@ _LEVELS: Final = {
 """The level of an event, by the method of the logger."""
 _LOGGER_CALL: Final = re.compile(rf"log\s*\.(?:{'|'.join(_LEVELS)})\(")
 """Finds the files that are worth parsing."""
-_BUG: Final = "A bug in sora, logged with a traceback. Please report it."
+_ABOUT_BUGS: Final = "Each of these events is a bug in sora, logged as critical with a traceback. Please report it."
 _HEAD: Final = """\
 # Events
 
@@ -31,6 +31,7 @@ Every event that the server can log. [Monitor](../operate/monitor.md#the-log) sa
 * The **name** stays the same when the text changes. It is `event` in JSON, the MSGID in syslog, and `SORA_EVENT` in
   journald.
 * The words in braces are the **fields** of the event. JSON has them in `values`.
+* If a failure to read or store something repeats, and its row gives no other advice, check the database.
 
 `make docs` writes this page from the source and from `docs/generator/events.toml`.
 """
@@ -80,15 +81,19 @@ def make_events_page() -> str:
     """Return the text of `docs/reference/events.md`."""
     events = {event.name: event for event in find_logged_events()}
     lines = _HEAD.splitlines()
+    bugs = []
     for subject, explanations in read_explanations().items():
-        rows = [_make_row(events[name], explanation) for name, explanation in explanations.items()]
+        rows = []
+        for name, explanation in explanations.items():
+            event = events[name]
+            text = "“" + event.text.replace("<", "\\<") + "”"
+            if event.has_traceback and not explanation:
+                bugs.append((f"`{name}`", text))
+            else:
+                rows.append((f"`{name}`", event.level, text, explanation))
         lines += ["", f"## {subject}", "", *make_table(("name", "level", "text", "what to know"), rows)]
+    lines += ["", "## Bugs", "", _ABOUT_BUGS, "", *make_table(("name", "text"), bugs)]
     return "\n".join(lines) + "\n"
-
-
-def _make_row(event: LoggedEvent, explanation: str) -> tuple[str, ...]:
-    text = event.text.replace("<", "\\<")
-    return f"`{event.name}`", event.level, f"“{text}”", explanation or _BUG * event.has_traceback
 
 
 PAGES: Final = {"docs/reference/events.md": make_events_page}

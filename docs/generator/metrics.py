@@ -1,5 +1,6 @@
 """Makes `docs/reference/metrics.md` from the registered metrics."""
 
+import re
 from collections.abc import Iterable
 from typing import Final
 
@@ -9,6 +10,8 @@ from docs.generator.markdown import make_table
 from sora.observe import metrics, server_metrics, storage_metrics, tenant_metrics  # noqa: F401
 from sora.observe.meters import MetricFamily
 
+_LEADING_VERB: Final = re.compile(r"^(?:Counts the|Counts|Shows|Measures|Is) (\w)")
+"""The start of a help text, which only repeats the metric's type."""
 _HEAD: Final = """\
 # Metrics
 
@@ -40,7 +43,7 @@ def _write_chapter(title: str, remark: str, families: Iterable[MetricFamily]) ->
             f"`{family.name}`",
             family.kind + ", *highest*" * family.highest,
             ", ".join(f"`{label}`" for label in family.label_names),
-            family.text,
+            _LEADING_VERB.sub(lambda found: found[1].upper(), family.text),
         )
         for family in families
     ]
