@@ -183,14 +183,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The last complete backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} old."
-          action: "Run sora-admin backup by hand with the place of the former backups: it says what is wrong."
+          action: "Run sora-admin backup by hand with the destination of the former backups: it says what is wrong."
 
       - alert: SoraBackupBehind
         expr: sora_backup_lag_seconds > 60
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The place of the backups of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind."
+          summary: "The backup destination of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind."
           action: "sora-admin doctor backups names the reason, and the next step."
 
       - alert: SoraMoveHangs
@@ -239,7 +239,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Connections of {{ $labels.instance }} wait for others for {{ $value | humanizePercentage }} of the time."
-          action: "Look for 'the reactor was blocked' in the log, which names the place (below a second only with logging.level = \"debug\"), and for a lack of processor time."
+          action: "Look for 'the reactor was blocked' in the log, which names the code location (below a second only with logging.level = \"debug\"), and for a lack of processor time."
 
       - alert: SoraSignInsRefused
         expr: |

@@ -1,4 +1,4 @@
-# What compose.yaml adds for each value of SORA_WEB_SERVER.
+# The additions to compose.yaml for each value of SORA_WEB_SERVER.
 services:
   web-server-none:
     ports:

@@ -1,4 +1,4 @@
-"""What PostgreSQL does for an everyday change beyond writing its rows, by its own statistics.
+"""PostgreSQL's work for an everyday change beyond writing its rows, by its own statistics.
 
 Each trigger costs 17,000 to 50,000 instructions. If you add one to these paths on purpose, add it here.
 """

@@ -425,7 +425,7 @@ CONFIG_OPTIONS: Final = (
         show_envvar=True,
         expose_value=False,
         callback=_store_option,
-        help="The server's state directory, in the place of the configuration's.",
+        help="The server's state directory, instead of the configuration's.",
     ),
     click.Option(
         ["--cell"],

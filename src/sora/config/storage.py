@@ -421,11 +421,11 @@ class BackupSection:
     keep: float | None = setting(
         in_range(RETENTION, 1.0),
         None,
-        "Each backup deletes what is older in that place. The newest stays.",
+        "Each backup deletes what is older in that destination. The newest stays.",
         example="30d",
     )
     follow: bool = setting(
-        BOOLEAN, True, "Once that place has a backup, copy the journal and new bodies there all the time."
+        BOOLEAN, True, "Once that destination has a backup, copy the journal and new bodies there all the time."
     )
     timeout: float = setting(
         in_range(DURATION, 0.1),
@@ -436,7 +436,7 @@ class BackupSection:
     verify_days: int | None = setting(
         integer(1, 365),
         None,
-        "Spread the reading of what is in the place already over so many days. Default: 30 for a bucket; for a"
+        "Spread the verification of the files in the destination over so many days. Default: 30 for a bucket; for a"
         " directory one day for each GiB, and at most 30.",
         example=30,
     )

@@ -69,7 +69,7 @@ class AlarmTests(OperatedCase):
         if restarts:
             node.stop()
         failure.set_broken(False)
-        # What follows "; if" is for another cause.
+        # The advice after "; if" is for another cause.
         for command in re.findall(r"`sora-admin (.*?)(?: --config .*?)?`", alarm["next_step"].partition("; if ")[0]):
             node.run_command(command)
         if restarts:

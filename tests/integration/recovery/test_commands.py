@@ -74,7 +74,7 @@ class StateTests(InstallationCase):
         await self.write_journal()
         await self.use_database(copy)
         self.assertIn("may be an old copy", await self.run_command("backup", "--to", str(self.directory / "copies")))
-        self.assertIn("only to a new place", await self.run_command("backup", "--to", place, code=1))
+        self.assertIn("only to a new destination", await self.run_command("backup", "--to", place, code=1))
         await self.assert_reports(health="failed: all mail waits", doctor="import-s3")
         self.assertIn("import-s3", await self.run_command(*SUSPEND, code=75))
         await self.assert_discards(code=75, text="import-s3")

@@ -97,7 +97,7 @@ class RestoreFromPlaceTests(FollowingCase):
         self.assertIn("damaged", (await self.check_place())[0])
         await self.lose_host()
         [loss] = (await self.restore()).losses
-        self.assertIn("the journal in the place is damaged", loss)
+        self.assertIn("the journal in the backup destination is damaged", loss)
         self.assert_mail("ann inbox old")
 
     @long_test
@@ -132,7 +132,7 @@ class RestoreFromPlaceTests(FollowingCase):
         notes: list[str] = []
         self.patch(CommandHost, "tell", lambda _, text: notes.append(text))
         await self.restore()
-        self.assertIn("the journal in the place has a gap", notes[0])
+        self.assertIn("the journal in the backup destination has a gap", notes[0])
         self.assert_mail("ann inbox old", "ann inbox first")
 
     @long_test
@@ -323,9 +323,9 @@ class FollowerTests(FollowingCase):
         await self.copies.put(f"journal/log/000000000/500-{'a' * 12}_start_1", b"")
         await claim_place(await self.open_store(self.create_database()), self.open_directory("successor"), self.copies)
         await self.deliver("stale")
-        with self.assertRaisesRegex(Temporary, "has taken this place over"):
+        with self.assertRaisesRegex(Temporary, "has taken over this backup destination"):
             await self.follow()
-        with self.assertRaisesRegex(BackupFailed, "has taken this place over"):
+        with self.assertRaisesRegex(BackupFailed, "has taken over this backup destination"):
             await self.back_up()
         await claim_place(self.store, self.stored, self.copies)
         await self.deliver("later")

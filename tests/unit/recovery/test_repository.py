@@ -133,7 +133,7 @@ class RepositoryTests(unittest.SynchronousTestCase):
             self.assertIn("format", self.objects.objects)
 
     def test_backup_explains_what_is_wrong_if_the_location_or_the_encryption_key_is_wrong(self) -> None:
-        self.assertIn("no backup in this place", self.read_open_error())
+        self.assertIn("no backup in this destination", self.read_open_error())
         self.wait(self.objects.put("pictures", b"x"))
         self.assertIn("other data", self.read_open_error(create=True))
         self.objects.objects.clear()

@@ -113,7 +113,7 @@ def prepare_place(configuration: Configuration, place: str, *, must_exist: bool)
     """Check that a place suits new backups, and create its directory. Raises `BackupFailed`, `ConfigurationInvalid`."""
     if _overlaps_mail(configuration, place):
         raise ConfigurationInvalid(
-            [f"{place} overlaps the server's own objects, and would be lost with them: choose another place"]
+            [f"{place} overlaps the server's own objects, and would be lost with them: choose another destination"]
         )
     if place.startswith(BUCKET_SCHEME):
         return

@@ -36,7 +36,7 @@ def choose_place(configuration: "Configuration", given: str | None, option: str)
 
     location = given if given is not None else configuration.backup.place
     if location is None:
-        raise click.UsageError(f"name the place of the backups with {option}, or set backup.place")
+        raise click.UsageError(f"name the backup destination with {option}, or set backup.place")
     normalized = normalize_place(location)
     if given is None and not location.startswith(("/", BUCKET_SCHEME)):
         raise ConfigurationInvalid([f"backup.place: {location} must be an absolute directory or s3://BUCKET/PREFIX"])
@@ -56,14 +56,16 @@ def choose_place(configuration: "Configuration", given: str | None, option: str)
     callback=make_callback(parse_retention),
     help="Then delete backups that are older than this: 30d. The last one stays. Default: backup.keep.",
 )
-@click.option("--new-place", is_flag=True, help="Begin on a new or emptied disk, or take the place back from a copy.")
+@click.option(
+    "--new-place", is_flag=True, help="Begin on a new or emptied disk, or take the destination back from a copy."
+)
 @json_option
 @pass_invocation
 def backup(invocation: Invocation, /, *, place: str | None, keep: float | None, new_place: bool, as_json: bool) -> None:
     """Back up accounts, messages and everything else, while the server runs.
 
-    The first backup copies everything. Each further one in the same place stores only what is new, and is complete
-    nevertheless. With backup.key, the configuration and its keys are included. The exit code is 1 if anything is
+    The first backup copies everything. Each later one to the same destination stores only what is new, yet is
+    complete. With backup.key, the configuration and its keys are included. The exit code is 1 if anything is
     missing in the backup or on the server; no older backup expires then. A body whose loss was known is only named.
     Between the backups in backup.place, the server copies its changes there.
     """
@@ -135,7 +137,7 @@ async def _make_backup(
     storage = await open_for_administration(configuration, reactor)
     closers.append(storage.close)
     if storage.store.journal.is_rehearsal:
-        raise BackupFailed("this database is a rehearsal, whose backups would take the place of the real ones")
+        raise BackupFailed("this database is a rehearsal, whose backups would replace the real ones")
     await begin_record(storage.store, reactor)
     database = await pin_primary(storage.database, reactor)
     history = await aio.run_in_thread(reactor, reactor.getThreadPool(), read_history, database)
@@ -229,6 +231,8 @@ async def _check_for_old_copy(storage: "OpenStorage", *, had_backups: bool) -> l
     with suppress(ObjectStoreUnavailable, ConfigurationInvalid):
         record = await storage.compare_with_journal()
     if had_backups and find_state(record) is DatabaseState.WAITING:
-        raise BackupFailed(f"this database may be backed up only to a new place, with --to: {explain_state(record)}")
+        raise BackupFailed(
+            f"this database may be backed up only to a new destination, with --to: {explain_state(record)}"
+        )
     is_doubtful = find_state(record) is DatabaseState.WAITING or (record.has_begun and not record.is_checked)
     return ["the database may be an old copy: see `sora-admin doctor journal`"] if is_doubtful else []

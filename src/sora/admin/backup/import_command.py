@@ -127,7 +127,7 @@ async def _import_objects(host: "CommandHost", options: "RebuildOptions", closer
 
     configuration = host.configuration
     settings = await find_command_database(configuration, host.reactor, closers)
-    # A database that takes the place of a lost cell is no cell yet.
+    # Open the database without the cell directory: one that replaces a lost cell gets its identity only by this import.
     async with host.open_store(settings) as store:
         listing = await find_point_to_load(store, host.read_bodies_in(host.open_stored_objects()), options)
     loaded = None
@@ -154,7 +154,7 @@ async def _import_objects(host: "CommandHost", options: "RebuildOptions", closer
 def _summarize_totals(total: "RebuildTotals", folder: str) -> str:
     objects = f" of {format_count(total.objects, 'object')}" if total.objects else ""
     parts = [f"{format_count(total.accounts, 'account')}, {format_count(total.messages, 'message')}{objects}"]
-    parts += [f"{total.recovered:,} messages of unknown place in {folder}"] if total.recovered else []
+    parts += [f"{total.recovered:,} messages of an unknown mailbox in {folder}"] if total.recovered else []
     parts += [f"{total.deleted:,} were deleted and stay so"] if total.deleted else []
     parts += [f"{total.lost:,} are lost"] if total.lost else []
     parts += [f"{total.unclaimed:,} have no known owner (--recovery-account)"] if total.unclaimed else []

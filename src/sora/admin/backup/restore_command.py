@@ -108,7 +108,7 @@ def _parse_moment_or_name(text: str) -> datetime:
     help="Only write the configuration and the keys into this new directory.",
 )
 @click.option("--list", "lists", is_flag=True, help="Only list the backups.")
-@click.option("--check", "checks", is_flag=True, help="Only restore into a temporary place, and read every message.")
+@click.option("--check", "checks", is_flag=True, help="Only restore into a temporary database, and read every message.")
 @json_option
 @pass_invocation
 def restore(
@@ -123,8 +123,8 @@ def restore(
 ) -> None:
     """Restore the database, or single accounts beside a running server.
 
-    To restore the database, stop the server first. An empty one gets the last state that the object store or the place
-    of the backups has. One that has accounts goes back to the last backup, or to the moment of --at, and keeps the mail
+    To restore the database, stop the server first. An empty one gets the last state that the object store or the backup
+    destination has. One that has accounts goes back to the last backup, or to the moment of --at, and keeps the mail
     that arrived since. With --email, the messages are added that the account had then and does not have any more;
     nothing is removed, and other accounts do not change. Of a damaged backup, all that is left is restored. The exit
     code is 1 if anything is lost, or if a check finds anything wrong.
@@ -240,7 +240,7 @@ def _restore_everything(request: RestoreRequest, *, replace: bool, is_rehearsal:
     configuration = request.invocation.load_configuration()
     state = configuration.embedded.state
     if is_rehearsal and request.invocation.state is None and request.invocation.find_config() in (None, HOST_FILE):
-        raise click.UsageError("a rehearsal must not take the place of the real server: give it its own --config")
+        raise click.UsageError("a rehearsal must not replace the real server: give it its own --config")
     volume_names = ["mail"] if host.is_container_host() and state == unit.STATE else []
 
     async def work(backups: OpenBackups) -> "tuple[Backup | None, BackupRestoreResult | RestorePlan]":

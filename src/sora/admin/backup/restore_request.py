@@ -80,7 +80,7 @@ class OpenBackups:
             return None, error
         except ObjectStoreUnavailable as error:
             advice = "" if is_needed else "; to use only the journal in the object store, unset backup.place"
-            raise ObjectStoreUnavailable(f"the place of the backups cannot be read: {error}{advice}") from None
+            raise ObjectStoreUnavailable(f"the backup destination cannot be read: {error}{advice}") from None
 
     def make_host(self, configuration: "Configuration | None" = None) -> "CommandHost":
         from sora.admin.backup.command_host import CommandHost

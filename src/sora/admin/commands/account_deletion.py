@@ -207,7 +207,7 @@ def _change_hold(invocation: Invocation, email: str, reason: str | None, *, as_j
 @json_option
 @pass_invocation
 def hold(invocation: Invocation, *, email: str, reason: str, as_json: bool) -> None:
-    """Put an account on hold: nothing of it is deleted for good until `unhold`."""
+    """Put an account on legal hold: nothing of it is deleted for good until `unhold`."""
     _change_hold(invocation, email, reason, as_json=as_json)
 
 
@@ -216,5 +216,5 @@ def hold(invocation: Invocation, *, email: str, reason: str, as_json: bool) -> N
 @json_option
 @pass_invocation
 def unhold(invocation: Invocation, *, email: str, as_json: bool) -> None:
-    """End a hold. Data whose grace period has ended is removed at the next clean-up."""
+    """End a legal hold. Data whose grace period has ended is removed at the next clean-up."""
     _change_hold(invocation, email, None, as_json=as_json)

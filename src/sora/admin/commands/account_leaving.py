@@ -48,7 +48,7 @@ def _describe_unread_mail(profile: AccountProfile) -> list[str]:
 @click.option("--reply", metavar="TEXT", help="Answer new mail with this text.", type=PRIVATE_TEXT)
 @click.option("--reply-subject", metavar="TEXT", help="The subject of that answer.", type=PRIVATE_TEXT)
 @click.option("--refuse", is_flag=True, help="Refuse new mail. The account and its mail stay.")
-@click.option("--pass-lists", is_flag=True, help="Give the successor the leaver's places in lists.")
+@click.option("--pass-lists", is_flag=True, help="Give the successor the leaver's list memberships.")
 @click.option("--open-folders", is_flag=True, help="Let the successor read all folders.")
 @yes_option
 @json_option

@@ -196,7 +196,7 @@ def rename(invocation: Invocation, *, email: str, old: str, new: str) -> None:
 @click.option("--from", "sender", default="", help="The envelope sender.")
 @click.option("--to", "recipient", help="The address it was sent to, if not the account's own.")
 @click.option(
-    "--script", type=click.Path(path_type=Path, dir_okay=False), help="A script in the place of the active one."
+    "--script", type=click.Path(path_type=Path, dir_okay=False), help="A script to use instead of the active one."
 )
 @click.argument("message", type=click.File("rb"))
 @json_option

@@ -30,7 +30,7 @@ class LeaveAccount(OneAccount):
     )
     reply_subject: str = body(text(0, SUBJECT_MAX), "The subject of that reply.", "", audit=AuditRule.NAME_ONLY)
     refuse: bool = body(BOOLEAN, "Refuse new mail. The account and its mail stay.", False)
-    pass_lists: bool = body(BOOLEAN, "The successor takes the leaver's places in lists.", False)
+    pass_lists: bool = body(BOOLEAN, "The successor takes the leaver's list memberships.", False)
     open_folders: bool = body(BOOLEAN, "The successor may read all folders of the leaver.", False)
     version: str | None = body(
         text(1, 100), "The profile's version. The call is refused if it is outdated.", None, audit=AuditRule.NAME_ONLY
@@ -41,7 +41,7 @@ def _refuse_contradictions(command: LeaveAccount) -> None:
     if command.refuse and (command.successor or command.reply):
         raise Impossible("mail that is refused gets neither a reply nor a successor")
     if command.successor is None and (command.pass_lists or command.open_folders):
-        raise Impossible("only a successor can get the places in lists, or the folders: name one")
+        raise Impossible("only a successor can get the list memberships, or the folders: name one")
 
 
 def _list_opened_folders(profile: AccountProfile, reader: str) -> tuple[OwnShareChange, ...]:

@@ -129,14 +129,14 @@ class SetHold(OneAccount):
 # Administrators of a single domain must not learn which accounts are on hold.
 @OPERATIONS.add("GET", "/accounts/{email}/hold", in_domain=False)
 async def get_hold(caller: AdministrationCaller, command: OneAccount) -> Hold:
-    """Show whether an account is on hold."""
+    """Show whether an account is on legal hold."""
     row = await caller.find_account(command.email)
     return Hold(row.held_since, row.held_for)
 
 
 @OPERATIONS.add("PUT", "/accounts/{email}/hold", in_domain=False, also_recorded_as=("accounts hold",))
 async def set_hold(caller: AdministrationCaller, command: SetHold) -> Hold:
-    """Put an account on hold: nothing of it is deleted for good."""
+    """Put an account on legal hold: nothing of it is deleted for good."""
     row = await caller.find_account(command.email)
     await caller.services.store.recoveries.set_hold(row.id, command.reason)
     return await get_hold(caller, OneAccount(email=command.email))
@@ -144,6 +144,6 @@ async def set_hold(caller: AdministrationCaller, command: SetHold) -> Hold:
 
 @OPERATIONS.add("DELETE", "/accounts/{email}/hold", in_domain=False, also_recorded_as=("accounts unhold",))
 async def end_hold(caller: AdministrationCaller, command: OneAccount) -> None:
-    """End a hold. Data whose grace period has ended is removed at the next clean-up."""
+    """End a legal hold. Data whose grace period has ended is removed at the next clean-up."""
     row = await caller.find_account(command.email)
     await caller.services.store.recoveries.set_hold(row.id, None)

@@ -30,7 +30,7 @@ class MaildirScript:
 
 @attrs.define
 class ScriptListing:
-    """What a source says about a user's scripts."""
+    """A user's scripts, as the source reports them."""
 
     scripts: list[MaildirScript] = attrs.Factory(list)
     unreadable: dict[str, str] = attrs.Factory(dict)

@@ -163,7 +163,7 @@ class BackupRun:
         if not (is_held and await signs.has_foreign_sign()) and await self._compare_with_place() == SAME:
             return await end_place_hold(store) if self._source.is_followed else []
         if await is_writer_alive(copies, self._reactor):
-            raise BackupFailed("another server still copies its mail to this place: stop it, or choose another place")
+            raise BackupFailed("another server still copies its mail to this destination: stop it, or choose another")
         await store.journal.skip_unknown_epochs()
         warnings = await give_up_later_changes(store)
         await identify_store(stored, anew=True)
@@ -193,8 +193,8 @@ class BackupRun:
                 continue
             if database != own:
                 raise BackupFailed(
-                    f"this place has the backups of another database, the last one {backup.name}: if this server "
-                    "replaces that one, run `sora-admin restore` first; otherwise choose another place"
+                    f"this destination has the backups of another database, the last one {backup.name}: if this server "
+                    "replaces that one, run `sora-admin restore` first; otherwise choose another destination"
                 )
             return
 
@@ -219,7 +219,7 @@ class BackupRun:
         warnings, repaired_count = check.warnings, check.repaired_count + copier.repaired_count
         if repaired_count:
             warnings.append(
-                f"damaged or unreadable files of the place were replaced ({repaired_count:,}): check its storage"
+                f"damaged or unreadable files of the destination were replaced ({repaired_count:,}): check its storage"
             )
         lines, files = (f"{key}\n".encode() for key in inventory.iterate_keys()), self._source.files
         backup = attrs.evolve(
@@ -235,7 +235,7 @@ class BackupRun:
         if archived:
             left = len(await repository.list_archived_files())
             warnings.append(
-                f"{len(archived):,} files of the place were in an archive storage class, which no restore can read, and"
+                f"{len(archived):,} backup files were in an archive storage class, which no restore can read, and"
                 f" {left:,} of them could not be replaced: remove the bucket's lifecycle rule that archives them"
             )
         warnings += [f"backup {one.name} cannot be used: {one.reason}" for one in listing.unreadable]
@@ -282,7 +282,7 @@ class BackupRun:
                 size += object_size or 0
         if absent:
             raise BackupFailed(
-                f"{absent:,} files of this backup were deleted while it ran: does another host use the place?"
+                f"{absent:,} files of this backup were deleted while it ran: does another host use the destination?"
             )
         return attrs.evolve(backup, objects=total, size=size)
 

@@ -306,7 +306,7 @@ class BackupFollower(BackgroundWorker):
         try:
             await aio.timeout(aio.start(finish()), _STOP_TIME_MAX, self._clock, lambda: Busy("the stop cannot wait"))
         except SoraError as error:
-            log.warn("the place of the backups may lack the last changes: {why}", event="backup-behind", why=error)
+            log.warn("the backup destination may lack the last changes: {why}", event="backup-behind", why=error)
         finally:
             if self._base is not None:
                 self._base.cancel()

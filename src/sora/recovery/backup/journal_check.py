@@ -70,7 +70,7 @@ class JournalCheck:
             for part, digest in header.parts:
                 await self._read_or_repair(part, partial(content.decode_part, digest=digest))
         except (Corrupt, SealingKeyMissing) as error:
-            self.warnings.append(f"some moments cannot be restored from the place, because its {key} {error}")
+            self.warnings.append(f"some moments cannot be restored from the destination, because its {key} {error}")
 
     async def _read_or_repair(self, key: str, decode: Callable[[bytes], T]) -> T:
         with suppress(Corrupt):

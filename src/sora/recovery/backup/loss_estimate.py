@@ -135,7 +135,7 @@ async def estimate_loss(
         loss = loss or f"{_describe_lag(facts.lags[best], now)} with a restore from {best}{condition}"
         step, risk, clauses = None, None, [f"{_OPENING}{loss}"]
     if setup.followed_place is not None and setup.followed_place not in facts.lags:
-        step = f"run {format_command('backup')}, because the server copies only to a place that has a backup"
+        step = f"run {format_command('backup')}, because the server copies only to a destination that has a backup"
         if best is not None:
             clauses.append(f"{setup.followed_place} has no backup yet")
     troubles = list(_list_troubles(facts, format_command))
@@ -205,7 +205,7 @@ def _list_troubles(facts: _BackupFacts, format_command: Callable[[str], str]) ->
         elif progress is None or not _is_recent(progress, facts.now):
             reason, step = "no server copies there", "start the server, or restart it if [backup] has changed"
         else:
-            reason, step = "the copying has not caught up", "if that lasts, check the connection to the place"
+            reason, step = "the copying has not caught up", "if that lasts, check the connection to the destination"
         yield f"{place} is {lag:,.0f} s behind, because {reason}", step
     if progress is not None and progress.lacking:
         text = f"bodies that are missing or damaged on the server could not be copied ({progress.lacking:,})"
@@ -234,7 +234,7 @@ def _find_remedy(progress: FollowingProgress, format_command: Callable[[str], st
             " For a container, repair the disk on its machine, or mount the volume without `:ro`"
         )
     if obstacle is CopyObstacle.NO_PERMISSION:
-        return "let the server's account read the secrets of [backup] and own the place, and restart the server"
+        return "let the server's account read the secrets of [backup] and own the destination, and restart the server"
     return (
         "correct that, and restart the server if its settings or secrets have changed; if the backups are gone for"
         " good, run `sora-admin backup --new-place`"

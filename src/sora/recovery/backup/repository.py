@@ -205,12 +205,12 @@ class BackupRepository:
             raise BackupFailed(_explain_format(data, fingerprint))
         elif not await self.is_empty():
             raise BackupFailed(
-                "this place has other data: choose an empty one for backups"
+                "this destination has other data: choose an empty one for backups"
                 if create
-                else "no backup in this place can be read: check the place and backup.key"
+                else "no backup in this destination can be read: check the destination and backup.key"
             )
         elif not create:
-            raise BackupFailed("there is no backup in this place")
+            raise BackupFailed("there is no backup in this destination")
         if create:
             await self._plain.put(_FORMAT, expected_format)
 
@@ -565,5 +565,5 @@ def _explain_format(data: bytes, fingerprint: str | None) -> str:
     if fingerprint is None:
         return "the backups are encrypted: set backup.key to their key, or restore with --key-file"
     if document.get("key") is None:
-        return "the backups in this place are not encrypted: choose another place, or unset backup.key"
+        return "the backups in this destination are not encrypted: choose another one, or unset backup.key"
     return "the backups were encrypted with another key than backup.key or, if it is given, --key-file"

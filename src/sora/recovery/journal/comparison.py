@@ -54,7 +54,7 @@ class HistoryComparison:
 
     @property
     def advice(self) -> str:
-        """What has happened, and the commands that continue."""
+        """The cause of the hold, and the commands that continue."""
         return "" if self.hold is None else self.hold.advice
 
 

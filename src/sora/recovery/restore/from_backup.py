@@ -179,7 +179,7 @@ class RestoreRun:
                 async with self._open_checked_state(point, inventory, findings):
                     findings += [f"file-damaged: {text}" for text in point.list_losses() or point.damages]
             except JournalIncomplete as error:
-                findings.append(f"file-damaged: the journal in the place restores nothing: {error.gap}")
+                findings.append(f"file-damaged: the journal in the backup destination restores nothing: {error.gap}")
             chosen.damaged_keys.extend(point.damaged_keys)
         async with self._open_checked_state(self._source, inventory, findings) as database:
             damages = await self._verify_objects(inventory, None)

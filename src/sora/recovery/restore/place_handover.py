@@ -84,5 +84,7 @@ class PlaceHandover:
         try:
             await claim_place(store, self._stored, self._copies)
         except SoraError as error:
-            return [f"the place cannot be written: {error}. Correct that, and run `sora-admin backup --new-place`"]
+            return [
+                f"the destination cannot be written: {error}. Correct that, and run `sora-admin backup --new-place`"
+            ]
         return []

@@ -185,7 +185,7 @@ _LATER_MAIL: Final = {
 def _name_state(state: SavedState) -> str:
     if isinstance(state, ReadableBackup):
         return f"backup {state.backup.name}"
-    origin = "the place of the backups" if state.is_copy else "the object store"
+    origin = "the backup destination" if state.is_copy else "the object store"
     return f"the state of {format_moment(state.moment.timestamp())} UTC from the journal in {origin}"
 
 
@@ -294,7 +294,7 @@ def _iterate_history_refusals(situation: RestoreSituation) -> Iterator[str]:
         yield OTHER_WRITER
     if situation.place is HistoryRelation.IN_USE:
         yield (
-            "another server still copies its mail to this place, and what it takes from now on would be missing"
+            "another server still copies its mail to this destination, and what it takes from now on would be missing"
             " here. Stop it first. For a test, use `--rehearse`, or a configuration with another backup.place"
         )
     if not situation.has_lost_place:
@@ -302,9 +302,9 @@ def _iterate_history_refusals(situation: RestoreSituation) -> Iterator[str]:
     asks_for_place = wishes.replace and wishes.at is None
     if not asks_for_place and situation.target.loaded_moment is None:
         yield (
-            "the place of the backups has gone on without this host, so it and this object store have different mail."
-            " `restore --replace` without --at takes the state of the place, and adds the mail that only this host has."
-            " To go on from this object store instead, unset backup.place for the restore"
+            "the backup destination has gone on without this host, so it and this object store have different mail."
+            " `restore --replace` without --at takes the destination's state, and adds the mail that only this host"
+            " has. To go on from this object store instead, unset backup.place for the restore"
         )
 
 

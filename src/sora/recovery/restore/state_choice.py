@@ -64,20 +64,20 @@ class ChosenBackup:
     """Why later backups cannot be restored."""
     warnings: list[str]
     damaged_keys: list[str] = attrs.Factory(list)
-    """The objects of the journal in the place that have turned out to be damaged."""
+    """The objects of the journal in the backup destination that have turned out to be damaged."""
 
     def give_up_copy(self, error: JournalIncomplete, moment: float) -> None:
-        """Record that the journal in the place, which had reached a moment, restores nothing after the backup."""
+        """Record that the destination's journal, which had reached a moment, restores nothing after the backup."""
         self.damaged_keys.extend(error.damaged_keys)
         lost = f"the changes between the backup and {format_moment(moment)} are lost"
-        self.skipped.append(f"{lost}, because the journal in the place is damaged: {error.gap}")
+        self.skipped.append(f"{lost}, because the journal in the backup destination is damaged: {error.gap}")
 
 
 async def choose_backup(repository: BackupRepository, at: datetime | None, now: datetime | None = None) -> ChosenBackup:
     """Return the latest backup whose database can be read, until a second. Raises `BackupFailed` if there is none.
 
     Without `at`, backups that are dated after `now` are passed over if there are others. If only the journal in the
-    place reaches back to `at`, the first backup is returned for its keys and files.
+    destination reaches back to `at`, the first backup is returned for its keys and files.
     """
     listing = await repository.list_backups()
     limit = (now or datetime.now(UTC)) + _CLOCK_ERROR_MAX
@@ -244,7 +244,7 @@ class StateChoice:
         unreached = (one for one in listing.segments.values() if point is None or one.position > point.position)
         if any(one.moment <= self._until and is_later(one) for one in unreached):
             reached = max(0.0 if after is None else after.moment.timestamp(), 0.0 if point is None else point.moment)
-            self._host.tell(f"warning: the journal in the place has a gap after {format_moment(reached)}")
+            self._host.tell(f"warning: the journal in the backup destination has a gap after {format_moment(reached)}")
         if point is None or not is_later(point):
             return None
         try:

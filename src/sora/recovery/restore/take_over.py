@@ -112,7 +112,7 @@ async def is_store_in_use(host: RestoreHost, objects: ObjectStore) -> bool:
     except SealingKeyMissing as error:
         raise SealingKeyMissing(f"{error}: the journal needs that key in `storage.sealing.keys`") from None
     if not (await signs.read_newest_sign(objects)).number and await list_catalogue_names(objects):
-        host.tell("servers of earlier releases give no sign of life: if one still uses this object store, stop it now")
+        host.tell("servers of earlier releases write no heartbeat: if one still uses this object store, stop it now")
     return is_alive
 
 

@@ -5,6 +5,14 @@ must never change: `tests/published/stored_codes.txt` pins them. Code decides by
 """
 
 from enum import Enum
+from typing import Final
+
+_PRINTED_TERMS: Final = {
+    "the place of the backups": "the backup destination",
+    "taken this place over": "taken over this backup destination",
+    "gives no sign of life": "writes no heartbeat",
+}
+"""The manual's terms for phrases of the frozen codes."""
 
 
 class JournalHold(Enum):
@@ -61,8 +69,11 @@ class JournalHold(Enum):
 
     @property
     def advice(self) -> str:
-        """What has happened, and the commands that continue. This is only printed, so new wordings belong here."""
-        return self.value
+        """The cause of the hold, and the commands that continue. This is only printed, so new wordings belong here."""
+        text: str = self.value
+        for stored, printed in _PRINTED_TERMS.items():
+            text = text.replace(stored, printed)
+        return text
 
     @property
     def is_proven(self) -> bool:
