@@ -1,4 +1,4 @@
-"""What a conversation shows of its state, and which messages its buttons act on."""
+"""The state that a conversation shows, and the messages that its buttons act on."""
 
 from tests.integration.webmail.folder_case import REPLY, FolderTests
 from tests.integration.webmail.page_actions import begin_message

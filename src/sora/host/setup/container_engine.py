@@ -1,4 +1,4 @@
-"""What the container knows of the machine around it. `etc/host/web-server.yaml` has the engine's side."""
+"""Facts about the machine around the container. `etc/host/web-server.yaml` has the engine's side."""
 
 import os
 import re
