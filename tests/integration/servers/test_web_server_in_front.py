@@ -9,7 +9,7 @@ from grp import getgrgid
 from pwd import getpwuid
 from typing import Any
 
-from sora.host.setup.web_server import _NGINX_LOCATION, _NGINX_WEBMAIL
+from sora.host.setup.web_server import _NGINX_WEBMAIL, _format_nginx_location
 from tests.integration.serving import ANNA, HOST, PASSWORD, ServiceTests, in_thread, message
 from tests.support.long import long_test
 from tests.support.needs import require
@@ -45,7 +45,7 @@ http {{
 
 def format_location(port: int) -> str:
     """Return the block that `sora-admin web-server nginx` prints for the webmail, for a server on a port."""
-    return _NGINX_LOCATION.format(path="/", address=f"{HOST}:{port}", more=_NGINX_WEBMAIL)
+    return _format_nginx_location(path="/", address=f"{HOST}:{port}", more=_NGINX_WEBMAIL)
 
 
 class WebServerTests(ServiceTests):
