@@ -1,5 +1,6 @@
 """The script that copies the backups of a running host."""
 
+import os
 import subprocess
 from pathlib import Path
 
@@ -9,6 +10,7 @@ from tests.support.host_guard import CHECKOUT
 from tests.support.long import long_test
 from tests.support.needs import require
 
+OLD, NEW = "20260101T033000Z", "20260301T033000Z"
 # After each pass, a message arrives: first its body, then its segment.
 WITH_ARRIVING_MAIL = """
 rsync() {
@@ -25,7 +27,7 @@ class CopyBackupsTests(unittest.SynchronousTestCase):
         require("rsync")
         self.folder = Path(self.mktemp()).absolute()
         self.place, self.copy = self.folder / "place/objects", self.folder / "copy/objects"
-        for name in ("format", "backups+/old", "chunks+/old", "objects+/bodies+/0", "objects+/journal+/0"):
+        for name in ("format", f"backups+/{OLD}", f"chunks+/{OLD}", "objects+/bodies+/0", "objects+/journal+/0"):
             (self.place / name).parent.mkdir(parents=True, exist_ok=True)
             (self.place / name).write_text("one")
         self.assertEqual(self.copy_backups(), (0, ""))
@@ -46,15 +48,36 @@ class CopyBackupsTests(unittest.SynchronousTestCase):
         body, other = self.copy / "objects+/bodies+/0", self.copy.with_name("notes")
         other.hardlink_to(body)
         for folder in ("backups+", "chunks+"):
-            (self.place / folder / "old").rename(self.place / folder / "new")
+            (self.place / folder / OLD).rename(self.place / folder / NEW)
         self.assertEqual(self.copy_backups(), (0, ""))
-        self.assertEqual((self.list_copied("backups+"), self.list_copied("chunks+")), ({"new"}, {"new"}))
+        self.assertEqual((self.list_copied("backups+"), self.list_copied("chunks+")), ({NEW}, {NEW}))
         self.assertTrue(body.samefile(other))
 
     def test_neither_an_empty_place_nor_a_new_host_replaces_the_copy(self) -> None:
-        (self.place / "backups+/old").unlink()
+        (self.place / f"backups+/{OLD}").unlink()
         self.assertIn("has no backup", self.copy_backups()[1])
-        (self.place / "backups+/new").touch()
+        (self.place / f"backups+/{NEW}").touch()
         (self.place / "format").write_text("two")
         self.assertIn("another key", self.copy_backups()[1])
-        self.assertEqual(self.list_copied("backups+"), {"old"})
+        self.assertEqual(self.list_copied("backups+"), {OLD})
+
+    def test_destination_that_was_begun_anew_does_not_replace_the_copy(self) -> None:
+        (self.place / "backups+" / OLD).rename(self.place / "backups+" / NEW)
+        os.utime(self.place / "format", (0, 0))
+        self.assertIn("another destination", self.copy_backups()[1])
+        self.assertEqual(self.list_copied("backups+"), {OLD})
+
+    def test_destination_that_was_moved_without_its_times_is_copied(self) -> None:
+        (self.copy / "backups+/20250101T033000Z").touch()
+        (self.place / "backups+" / NEW).touch()
+        os.utime(self.place / "format", (0, 0))
+        self.assertEqual((self.copy_backups(), self.list_copied("backups+")), ((0, ""), {OLD, NEW}))
+
+    def test_older_backups_do_not_replace_newer_ones(self) -> None:
+        (self.copy / "backups+" / NEW).touch()
+        self.assertIn("newer backups", self.copy_backups()[1])
+        self.assertEqual(self.list_copied("backups+"), {OLD, NEW})
+
+    def test_link_in_place_of_a_folder_is_refused(self) -> None:
+        (self.place / "chunks+").symlink_to((self.place / "chunks+").rename(self.folder / "other-disk"))
+        self.assertIn("is a link", self.copy_backups()[1])
