@@ -89,3 +89,11 @@ class ContainerStartTests(unittest.SynchronousTestCase):
         first = sender_rewriting.SECRET_FILE.read_text()
         container.prepare_volumes()
         self.assertEqual(sender_rewriting.SECRET_FILE.read_text(), first)
+
+    def test_quickstart_expects_a_web_server_only_with_the_variable(self) -> None:
+        self.failing = "quickstart"
+        self.patch(subprocess, "run", run := mock.Mock(wraps=self.run_quickstart))
+        for place in ("", "machine"):
+            os.environ["SORA_WEB_SERVER"] = place
+            self.assertRaises(Impossible, container.start_host)
+            self.assertEqual("--web-server" in run.call_args.args[0], bool(place))

@@ -2,6 +2,7 @@
 
 import os
 from pathlib import Path
+from unittest import mock
 
 from twisted.trial import unittest
 
@@ -93,3 +94,14 @@ class ChangedVariableTests(unittest.SynchronousTestCase):
         self.assertEqual(self.start(), "")
         self.is_writable = False
         self.assertIn("cannot write", self.start())
+
+    def test_writable_backups_are_handed_over_only_if_they_have_another_owner(self) -> None:
+        self.patch(host, "give_backups_to_server", hand_over := mock.Mock())
+        self.assertEqual((self.start(), hand_over.called), ("", False))
+        self.patch(host, "find_owner", lambda *_: FileOwner(os.getuid() + 1, 0))
+        self.assertEqual((self.start(), hand_over.called), ("", True))
+
+    def test_server_need_not_write_beside_existing_backups(self) -> None:
+        self.is_writable, self.refuses_owner = False, True
+        self.patch(host, "run_program", lambda *words: self.try_writing() if words[-1] == self.backups else "")
+        self.assertEqual(self.start(), "")

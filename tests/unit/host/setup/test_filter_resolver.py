@@ -3,6 +3,7 @@
 from pathlib import Path
 from unittest import mock
 
+from twisted.names import dns
 from twisted.trial import unittest
 
 from sora.host.setup import filter_resolver, host, spam_filter
@@ -71,3 +72,16 @@ class FilterResolverTests(unittest.SynchronousTestCase):
         spam_filter.update_checks()
         self.assertIn("SPAMHAUS_FAIL", learning.read_text())
         self.assertEqual((self.options.read_text(), redis.exists()), ("", False))
+
+
+class UnboundProbeTests(unittest.SynchronousTestCase):
+    def test_only_a_successful_answer_counts(self) -> None:
+        self.patch(filter_resolver, "socket", sockets := mock.MagicMock())
+        for answers, expected in (
+            ([TimeoutError, dns.Message(rCode=dns.OK).toStr()], True),
+            ([dns.Message(rCode=dns.ESERVER).toStr()], False),
+            (TimeoutError, False),
+        ):
+            with sockets.socket() as client:
+                client.recv.side_effect = answers
+            self.assertEqual(filter_resolver.can_resolve(), expected)

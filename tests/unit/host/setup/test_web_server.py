@@ -38,11 +38,13 @@ class AdviceTests(unittest.SynchronousTestCase):
 
 
 class ContainerSettingsTests(unittest.SynchronousTestCase):
-    def make_settings(self, kind: str, place: str) -> str:
+    def make_settings(self, kind: str, place: str, text: str = "") -> str:
         self.patch(host, "is_container_host", lambda: True)
         self.patch(engine, "find_web_server_place", lambda: place)
         self.patch(engine, "find_name_server", lambda: "127.0.0.11")
-        configuration = parse_configuration(make_host_text(has_web_server=True), secrets=SecretRequirement.WHEN_NEEDED)
+        configuration = parse_configuration(
+            text or make_host_text(has_web_server=True), secrets=SecretRequirement.WHEN_NEEDED
+        )
         routes = web_server.find_routes(configuration)
         assert routes is not None
         return web_server.SETTINGS_MAKERS[kind](configuration, routes)
@@ -68,3 +70,19 @@ class ContainerSettingsTests(unittest.SynchronousTestCase):
     def test_traefik_prefers_the_challenges_by_their_longer_rule(self) -> None:
         routers = yaml.safe_load(self.make_settings("traefik", "machine"))["http"]["routers"].values()
         self.assertEqual(max(routers, key=lambda router: len(router["rule"]))["service"], "sora-challenges")
+
+    def test_only_caddy_needs_no_volume_with_certificates(self) -> None:
+        kinds = [kind for kind in web_server.SETTINGS_MAKERS if "volume" not in self.make_settings(kind, "container")]
+        self.assertEqual(kinds, ["caddy"])
+
+    def test_certificate_of_quickstart_is_read_from_its_copy_and_another_from_its_own_path(self) -> None:
+        for folder, expected in (("/etc/sora/tls", engine.SHARED_CERTIFICATES), ("/srv/tls", "/srv/tls")):
+            tls = f'[tls]\ncert_file = "{folder}/tls-cert.pem"\nkey_file = "{folder}/tls-key.pem"\n'
+            self.assertIn(f'"{expected}/tls-key.pem"', self.make_settings("nginx", "machine", BEHIND_WEB_SERVER + tls))
+
+    def test_advice_names_the_variable_only_while_it_is_unset(self) -> None:
+        self.patch(host, "is_container_host", lambda: True)
+        for place in engine.WEB_SERVER_PLACES:
+            self.patch(engine, "find_web_server_place", lambda place=place: place)
+            advice = "".join(web_server.format_advice(parse_configuration(BEHIND_WEB_SERVER), None))
+            self.assertEqual(engine.WEB_SERVER_VARIABLE in advice, place == "none")
