@@ -11,7 +11,7 @@ import { icon } from "../views/icons.js";
 import { setBlocked } from "./blocking.js";
 import { askToApply, canApply } from "./rule-applying.js";
 import { ruleForm } from "./rule-form.js";
-import { makeRule } from "./rules.js";
+import { hasOutdatedListRule, makeRule } from "./rules.js";
 import { activateScript, listExtensions, planFirstScript, readScripts, storeRules } from "./scripts.js";
 import { attempt, Source } from "./section.js";
 
@@ -197,6 +197,11 @@ function otherScripts({ own, others, also, rules, blocked }) {
   </section>`;
 }
 
+function outdatedWarning(own) {
+  if (!own || !hasOutdatedListRule(own.text, listExtensions())) return nothing;
+  return html`<p class="warning">${t("filters.outdated")}</p>`;
+}
+
 function view(scripts) {
   const { rules, own, isChanged } = scripts;
   const active = scripts.others.find((one) => one.isActive);
@@ -208,7 +213,7 @@ function view(scripts) {
       changed();
     });
   return html`<p class="about">${t("filters.about")}</p>
-    ${isChanged ? html`<p class="warning">${t("filters.changed")}</p>` : nothing}
+    ${isChanged ? html`<p class="warning">${t("filters.changed")}</p>` : outdatedWarning(own)}
     ${(rules.length || scripts.blocked.senders.length) && !own?.isActive
       ? html`<p class="warning">${active ? t("filters.replaced", { name: active.name }) : t("filters.off")}</p>`
       : nothing}

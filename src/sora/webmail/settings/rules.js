@@ -153,6 +153,13 @@ export function writeScript(rules, also, extensions, blocked = undefined) {
   return `${TITLE}\n${SUM}${sum(text)}\n\n${text}`;
 }
 
+/** Whether a script compares a list's whole header field with its identifier, as those of release 1.2 do. */
+export function hasOutdatedListRule(text, extensions) {
+  const writer = new ScriptWriter(extensions);
+  const isOutdated = (one) => one.part === "list" && one.test === "is" && !text.includes(writer.writeCondition(one));
+  return readScript(text).rules.some((rule) => rule.isOn && rule.conditions.some(isOutdated));
+}
+
 /**
  * Return what a script was written from; null if it is not one of the webmail. `isChanged`: somebody has edited it since.
  * @param {string} text

@@ -44,6 +44,7 @@ export default {
   "filters.about": "Neue E-Mails durchlaufen diese Regeln von oben nach unten.",
   "filters.changed":
     "Ein anderes Programm hat das Skript dieser Regeln geändert. Es wird ersetzt, wenn Sie hier eine Regel ändern.",
+  "filters.outdated": "Eine Regel für eine Mailingliste greift möglicherweise nicht. Bitte öffnen und erneut speichern.",
   "filters.replaced": "Diese Regeln sind ausgeschaltet, weil das Skript „{name}“ eines anderen Programms verwendet wird.",
   "filters.off": "Diese Regeln sind ausgeschaltet. Wählen Sie unten, was neue E-Mails filtert.",
   "filters.add": "Regel hinzufügen",

@@ -43,6 +43,7 @@ export default {
 
   "filters.about": "El correo nuevo pasa por estas reglas de arriba abajo.",
   "filters.changed": "Otro programa modificó el script de estas reglas. Se reemplazará si cambia una regla aquí.",
+  "filters.outdated": "Puede que una regla para una lista de correo no funcione. Hay que abrirla y guardarla de nuevo.",
   "filters.replaced": "Estas reglas están desactivadas porque se usa el script «{name}» de otro programa.",
   "filters.off": "Estas reglas están desactivadas. Elija abajo qué filtra el correo nuevo.",
   "filters.add": "Añadir una regla",

@@ -44,6 +44,7 @@ export default {
 
   "filters.about": "Les nouveaux messages passent par ces règles, de haut en bas.",
   "filters.changed": "Un autre logiciel a modifié le script de ces règles. Il sera remplacé si vous modifiez une règle ici.",
+  "filters.outdated": "Une règle pour une liste de diffusion risque de ne pas fonctionner. Ouvrez-la et enregistrez-la à nouveau.",
   "filters.replaced": "Ces règles sont désactivées, car le script « {name} » d’un autre logiciel est utilisé.",
   "filters.off": "Ces règles sont désactivées. Choisissez ci-dessous ce qui filtre les nouveaux messages.",
   "filters.add": "Ajouter une règle",

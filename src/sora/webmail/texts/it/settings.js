@@ -43,6 +43,7 @@ export default {
 
   "filters.about": "La nuova posta passa per queste regole dall’alto in basso.",
   "filters.changed": "Un altro programma ha modificato lo script di queste regole. Modificando una regola qui, verrà sostituito.",
+  "filters.outdated": "Una regola per una mailing list potrebbe non funzionare. Occorre aprirla e salvarla di nuovo.",
   "filters.replaced": "Queste regole sono disattivate perché è in uso lo script «{name}» di un altro programma.",
   "filters.off": "Queste regole sono disattivate. Scegliere qui sotto che cosa filtra la nuova posta.",
   "filters.add": "Aggiungi una regola",

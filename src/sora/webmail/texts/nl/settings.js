@@ -44,6 +44,7 @@ export default {
   "filters.about": "Nieuwe e-mail doorloopt deze regels van boven naar beneden.",
   "filters.changed":
     "Een ander programma heeft het script van deze regels gewijzigd. Het wordt vervangen als u hier een regel wijzigt.",
+  "filters.outdated": "Een regel voor een mailinglijst werkt mogelijk niet. Open de regel en sla deze opnieuw op.",
   "filters.replaced": "Deze regels staan uit, omdat het script ‘{name}’ van een ander programma wordt gebruikt.",
   "filters.off": "Deze regels staan uit. Kies hieronder wat nieuwe e-mail filtert.",
   "filters.add": "Regel toevoegen",
