@@ -1,5 +1,7 @@
 """The state that a conversation shows, and the messages that its buttons act on."""
 
+import imaplib
+
 from tests.integration.webmail.folder_case import REPLY, FolderTests
 from tests.integration.webmail.page_actions import begin_message
 from tests.integration.webmail.sample_mail import HTML, ONE, make_message
@@ -11,6 +13,14 @@ REPORT = make_message(
     "--b\r\n\r\nNo such user.\r\n--b\r\nContent-Type: message/delivery-status\r\n\r\nAction: failed\r\n--b--",
     more=f"{REPLY}Content-Type: multipart/report; report-type=delivery-status; boundary=b\r\n",
 ).replace(b"Bob <bob@", b"<postmaster@")
+INVITATION = make_message(
+    "Budget",
+    "--b\r\n\r\nPlease come.\r\n--b\r\nContent-Type: text/calendar; method=REQUEST\r\n\r\n"
+    "BEGIN:VCALENDAR\r\nMETHOD:REQUEST\r\nBEGIN:VEVENT\r\nUID:1\r\nDTSTART:20990301T100000Z\r\nSUMMARY:Budget\r\n"
+    "LOCATION:Room 7\r\nORGANIZER:mailto:bob@example.net\r\nEND:VEVENT\r\nEND:VCALENDAR\r\n--b--",
+    more=f"{ONE}Content-Type: multipart/alternative; boundary=b\r\n",
+)
+READER_TEXT = "document.querySelector('.reader').innerText"
 RECORD_PRINTED = "addEventListener('beforeprint', () => (window.printed = document.querySelector('.reader').innerText))"
 
 
@@ -119,5 +129,41 @@ class ConversationStateTests(FolderTests):
             user.wait_for_text("Message sent.")
             self.wait_for_count("Drafts", 0)
             self.assertEqual(len(self.read_all("Sent")), 1)
+
+        await self.visit(visit)
+
+    async def test_answer_to_an_invitation_shows_its_subject_once(self) -> None:
+        await self.create_team()
+
+        def visit(user: WebmailUser) -> None:
+            self.append("INBOX", INVITATION)
+            user.sign_in()
+            user.open_message("Budget")
+            user.wait_for_text("Room 7")
+            user.click("Accept")
+            user.wait_for_text("Answer to an invitation")
+            text = user.browser.run(READER_TEXT)
+            self.assertEqual((text.count("Accepted: Budget"), text.count("Please come.")), (1, 1))
+
+        await self.visit(visit)
+
+    async def test_paper_has_a_folded_invitation_and_marks_a_draft(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            with self.connect() as client:
+                client.append("INBOX", r"(\Seen)", imaplib.Time2Internaldate(1_700_000_000), INVITATION)
+                client.append("Drafts", r"(\Seen \Draft)", "", make_message("Re: Budget", more=REPLY))
+            user.sign_in()
+            user.browser.run("performance.setResourceTimingBufferSize(10000)")
+            self.click_element(user, ".row a")
+            user.wait_for_text("Continue writing")
+            self.assertNotIn("Room 7", user.browser.run(READER_TEXT))
+            # Printing does not wait, so the calendar must be read before it begins.
+            user.wait(
+                "performance.getEntriesByType('resource').some((one) => one.name.includes('invitations/card.js'))"
+            )
+            user.browser.ask("Emulation.setEmulatedMedia", media="print")
+            user.browser.run("dispatchEvent(new Event('beforeprint'))")
+            user.wait_for_text("Room 7")
+            self.assertRegex(user.browser.run(READER_TEXT), r"\nDraft\s+Some text")
 
         await self.visit(visit)

@@ -34,7 +34,7 @@ export function listCalendarParts(email) {
 }
 
 /** Return the calendars of a message that have been read, and begin to read the others. */
-function listCalendars(email) {
+export function listCalendars(email) {
   const parts = listCalendarParts(email);
   for (const part of parts) if (!calendars.has(part.blobId)) loadCalendar(part);
   return parts.map((part) => ({ email, part, calendar: calendars.get(part.blobId) }));

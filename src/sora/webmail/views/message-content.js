@@ -13,7 +13,7 @@ import { listThread, partUrl } from "../mail/emails.js";
 import { changed } from "../store.js";
 import { locale, t } from "../texts/texts.js";
 import { icon } from "./icons.js";
-import { listCalendarParts } from "./invitation.js";
+import { listCalendarParts, listCalendars } from "./invitation.js";
 import { pictureNotice, showsRemotePictures } from "./remote-pictures.js";
 
 /** The blob ids of HTML parts in which remote pictures were found. @type {Set<string>} */
@@ -63,8 +63,9 @@ function showPart(email, shown, earlier) {
 
 let hasParser = false;
 
-/** Load what `isTextOnly` needs for some Emails. */
+/** Load what `isTextOnly` needs for some Emails, and their invitations. */
 export function prepareTextForms(emails) {
+  emails.forEach(listCalendars);
   if (emails.flatMap(readParts).some(({ kind }) => kind === "html")) prepareParser().then(() => (hasParser = true), () => {});
 }
 

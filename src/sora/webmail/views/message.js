@@ -59,7 +59,7 @@ function details(email, isOnScreen) {
 function draftNotice(email) {
   const sendAt = findSendTime(email.id);
   if (!sendAt && !isDraft(email) && !Object.keys(email.mailboxIds).some(isDraftsMailbox)) return nothing;
-  return html`<p class="hint">
+  return html`<p class="hint unsent">
     ${icon(sendAt ? "clock" : "drafts")}
     <span>${sendAt ? t("write.scheduled", { date: mediumDate(sendAt) }) : t("list.draft")}</span>
     ${sendAt
