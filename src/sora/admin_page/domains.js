@@ -15,6 +15,7 @@ const PAGE = 100; // domains that the list grows by
 const STATES = ["prepared", "active", "locked", "ended"];
 /** The kind of tag for each state of a DNS record. */
 const DNS_TAGS = { set: "active", different: "suspended", missing: "deleted", unknown: "" };
+const POLICY = /^"v=(spf|DMARC)/; // records that can be right with another value
 
 const form = { domain: "" };
 /** The domain whose records are shown: `domain`, `records`, `required`, `terms`, `plan`. */
@@ -127,7 +128,7 @@ function domainCard(shown) {
     name,
     type,
     html`<code>${value}</code>${when(state, () => html`<p class="about">
-      ${tag(t(`dns.${state}`), DNS_TAGS[state])}${when(state === "different", () => found.join(" · "))}</p>`)}`,
+      ${tag(t(`dns.${state}`), DNS_TAGS[state])}${when(state === "different" || POLICY.test(value), () => found.join(" · "))}</p>`)}`,
     when(navigator.clipboard, () =>
       rowButton(
         t("copy"),

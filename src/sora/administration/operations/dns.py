@@ -3,6 +3,7 @@
 import re
 from enum import Enum
 from functools import partial
+from typing import Final
 
 import attrs
 
@@ -14,6 +15,9 @@ from sora.rest.operation import OperationList, path, query
 from sora.rest.value_kinds import BOOLEAN
 
 OPERATIONS = OperationList()
+_FURTHER_SENDERS: Final = r"(?: +\+?(?:a|(?:a|include):[\w.-]+|ip[46]:[0-9a-f:./]+))*"
+_SENDER_POLICY: Final = re.compile(rf"(?i)v=spf1{_FURTHER_SENDERS} +\+?mx{_FURTHER_SENDERS} +[-~]all *")
+"""The suggested SPF record, also with further senders or a stricter end."""
 
 
 @attrs.frozen
@@ -58,18 +62,33 @@ def _reduce_value(type: str, value: str) -> str:
     return " ".join(value.rstrip(".").lower().split(" ")[-2 if type == "SRV" else -1 :])
 
 
+def _find_preferred_hosts(records: list[str]) -> set[str]:
+    """Return the hosts of the MX records that senders try first."""
+    lowest = min(int(record.split()[0]) for record in records)
+    return {_reduce_value("MX", record) for record in records if int(record.split()[0]) == lowest}
+
+
 async def _check_record(caller: AdministrationCaller, record: SuggestedRecord) -> SuggestedRecord:
+    from sora.protocols.autoconfig.records import DMARC_RECORD, has_dmarc_policy
+
     try:
         found = await caller.services.load_resolver()(record.name.rstrip("."), record.type)
     except Temporary:
         return attrs.evolve(record, state=DnsRecordState.UNKNOWN)
-    wanted = _reduce_value(record.type, record.value)
-    if wanted.startswith("v=spf1"):
-        # The domain's own name also has texts for other purposes.
+    # A name can also have texts for other purposes. Receivers ignore a policy that has two records.
+    if record.value.startswith('"v=spf1'):
         found = [value for value in found if value.lower().startswith("v=spf1")]
-    values = [_reduce_value(record.type, value) for value in found]
-    # Receivers ignore a policy that has two records.
-    is_set = values == [wanted] if record.type == "TXT" else wanted in values
+        is_set = len(found) == 1 and bool(_SENDER_POLICY.fullmatch(found[0]))
+    elif record.name.startswith("_dmarc."):
+        found = [value for value in found if DMARC_RECORD.match(value)]
+        is_set = len(found) == 1 and has_dmarc_policy(found[0])
+    else:
+        wanted = _reduce_value(record.type, record.value)
+        values = [_reduce_value(record.type, value) for value in found]
+        is_set = values == [wanted] if record.type == "TXT" else wanted in values
+    if is_set and record.type == "MX":
+        own_hosts = caller.services.autoconfig.mx_hosts or (caller.services.hostname,)
+        is_set = _find_preferred_hosts(found) <= {_reduce_value("MX", host) for host in own_hosts}
     state = DnsRecordState.SET if is_set else DnsRecordState.DIFFERENT if found else DnsRecordState.MISSING
     return attrs.evolve(record, state=state, found=tuple(sorted(found)))
 

@@ -6,7 +6,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final
 
 from sora.host.checks.blocklist_checks import check_blocklists
-from sora.host.checks.dkim_signature import find_record_problem, parse_tags
+from sora.host.checks.dkim_signature import find_record_problem
 from sora.host.checks.examined_service import DoctorFinding, ExaminedService, make_error, make_failure, make_warning
 from sora.host.checks.sender_policy import (
     SenderPolicyResult,
@@ -16,10 +16,9 @@ from sora.host.checks.sender_policy import (
 )
 from sora.host.setup.container_engine import NAME_SERVER_STEP
 from sora.net.dns_client import DnsUnavailable
-from sora.protocols.autoconfig.records import make_records
+from sora.protocols.autoconfig.records import DMARC_RECORD, has_dmarc_policy, make_records
 
 ADDRESS_TYPES: Final = ("A", "AAAA")
-_DMARC: Final = re.compile(r"[vV]\s*=\s*DMARC1\s*(?:;|\Z)")
 _OWN_TERM: Final = re.compile(r"[-+~?]?(?:a|mx|all)", re.IGNORECASE)
 _TRANSPORT_POLICY_ID: Final = re.compile(r"v=STSv1[ \t]*;(?:.*;)?[ \t]*id=[A-Za-z0-9]{1,32}[ \t]*(?:;|\Z)")
 """The beginning of a valid record for MTA-STS (RFC 8461 3.1)."""
@@ -202,13 +201,12 @@ async def _check_dmarc(service: ExaminedService, domain: str) -> list[DoctorFind
     for start in range(len(labels) - 1):
         name = "_dmarc." + ".".join(labels[start:])
         texts = await service.query_dns(name, "TXT")
-        records = [text for text in texts if _DMARC.match(text)]
+        records = [text for text in texts if DMARC_RECORD.match(text)]
         if len(records) > 1:
             text = f"{name} has {len(records)} DMARC records, so receivers ignore all of them"
             return [make_error(text, "delete all except one")]
         if records:
-            tags = {tag.lower(): value.lower() for tag, value in parse_tags(records[0]).items()}
-            if {tags.get("p"), tags.get("sp", "none")} <= {"none", "quarantine", "reject"}:
+            if has_dmarc_policy(records[0]):
                 return []
             text = f"the DMARC record of {domain} has no valid policy: {records[0]}"
             return [make_error(text, f"write `p=none;`, `p=quarantine;` or `p=reject;` after `v=DMARC1;` in {name}")]

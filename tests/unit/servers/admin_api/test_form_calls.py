@@ -63,3 +63,31 @@ class FormCallTests(ApiTestCase):
         self.assertEqual(list_states(), ["set", "set", "unknown"])
         zone = {"MX": ["10 old.example.net"], "TXT": ["verification=1"]}
         self.assertEqual(list_states(), ["different", "missing", "unknown"])
+
+    def test_dns_check_judges_records_by_their_effect(self) -> None:
+        mx, spf, dmarc = places = [("example.org", "MX"), ("example.org", "TXT"), ("_dmarc.example.org", "TXT")]
+        cases = [
+            (dmarc, ["v=DMARC1; p=reject; rua=mailto:reports@example.net"], "set"),
+            (dmarc, ["v=DMARC1; p=rejekt"], "different"),
+            (dmarc, ["v=DMARC1; p=none", "v=DMARC1; p=reject"], "different"),
+            (dmarc, ["verification=1"], "missing"),
+            (spf, ["v=spf1 include:relay.example.net mx -all"], "set"),
+            (spf, ["v=spf1 mx~all"], "different"),
+            (spf, ["v=spf1 -all mx"], "different"),
+            (spf, ["v=spf1 mx ~all", "v=spf1 a ~all"], "different"),
+            (mx, ["10 mx.example.org", "5 old.example.net"], "different"),
+            (mx, ["10 mx.example.org", "10 old.example.net"], "different"),
+            (mx, ["5 mx.example.org", "20 backup.example.net"], "set"),
+        ]
+        zone: dict[tuple[str, str], list[str]] = {}
+
+        async def query(name: str, type: str) -> list[str]:
+            return zone.get((name, type), [])
+
+        self.change_services(load_resolver=lambda: query)
+        results = []
+        for place, values, _ in cases:
+            zone[place] = values
+            records = self.call_ok("GET", "/domains/example.org/dns?check=true")["records"]
+            results.append((place, values, records[places.index(place)]["state"]))
+        self.assertEqual([one for one in results if one not in cases], [])
