@@ -26,6 +26,10 @@ BLOCKLISTS: Final = (
 )
 _LISTED: Final = re.compile(r"127\.0\.(?!0\.(?:1|255)$)\d+\.\d+")
 """Spamhaus refuses with 127.255.255.*, and the others with 127.0.0.1 or 127.0.0.255."""
+_SETTINGS_TOKEN: Final = re.compile(
+    r"""(?P<section>\w*)["'\s=:]*{|}|\b(?P<change>enabled\W+(?i:false|no|off)\b|rbl"?\s*[=:])"""
+)
+"""The start or end of a section in `rbl.conf`, or a setting that turns off or replaces a list."""
 _GUIDE: Final = "docs/operate/mail-in-spam.md"
 
 
@@ -55,6 +59,8 @@ async def check_blocklists(service: ExaminedService) -> list[DoctorFinding]:
     if not refusing:
         return []
     text = f"blocklists do not answer Rspamd's resolver, so more spam gets through: {', '.join(refusing)}"
+    if server is None and await service.run_in_thread(_is_resolver_left_to_operator):
+        return [make_warning(text, f"name a resolver in Rspamd's options.inc, as {_GUIDE} says")]
     if server is None:
         return [make_warning(text, f"open outgoing port 53 and {set_up}, or name a resolver as {_GUIDE} says")]
     return [make_warning(text, f"ask these lists for access, or turn them off as {_GUIDE} says")]
@@ -62,6 +68,11 @@ async def check_blocklists(service: ExaminedService) -> list[DoctorFinding]:
 
 def _has_spam_filter(service: ExaminedService) -> bool:
     return service.host.has_postfix() and spam_filter.MILTER in service.host.read_postfix_list("smtpd_milters")
+
+
+def _is_resolver_left_to_operator() -> bool:
+    """Tell whether Unbound works, but the operator's options do not name it. Quickstart cannot change that."""
+    return spam_filter.RESOLVER_FILE.exists() and not spam_filter.includes_resolver()
 
 
 def _parse_resolver(text: str) -> tuple[str, int]:
@@ -72,11 +83,15 @@ def _parse_resolver(text: str) -> tuple[str, int]:
 
 def _list_used_blocklists() -> list[Blocklist]:
     """Return the lists that the operator has neither turned off nor given another zone, as for a subscription."""
-    settings = spam_filter.read_operator_settings("rbl.conf")
-    turned_off = r"\benabled\W+(?:false|no|off)\b"
-    if re.search(rf"(?m)^{turned_off}", settings):
-        return []
-    return [one for one in BLOCKLISTS if not re.search(rf"\b{one.rule}\W*{{[^}}]*(?:{turned_off}|\brbl\b)", settings)]
+    sections, changed = [""], set()
+    for token in _SETTINGS_TOKEN.finditer(spam_filter.read_operator_settings("rbl.conf")):
+        if token["section"] is not None:
+            sections.append(token["section"])
+        elif token["change"]:
+            changed.add(sections[-1])
+        elif len(sections) > 1:
+            sections.pop()
+    return [one for one in BLOCKLISTS if not changed & {"", one.rule}]
 
 
 async def _has_test_entry(query_dns: DnsQuery, blocklist: Blocklist) -> bool:

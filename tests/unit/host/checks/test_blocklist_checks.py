@@ -35,9 +35,22 @@ class BlocklistCheckTests(DoctorTestCase):
             ("rbls { spamhaus { enabled = false; } }", 0),
             ('rbls { "spamhaus" { rbl = "key.example.net"; } }', 0),
             ("enabled = false;", 0),
+            ('  "enabled": False', 0),
+            ("rbls {\nnixspam {\nenabled = false;\n}\n}", 1),
+            ('rbls { spamhaus { returncodes { X = "127.0.0.2"; } rbl = "key.example.net"; } }', 0),
         ):
             (self.folder / "local.d/rbl.conf").write_text(f"{spam_filter._BLOCKLISTS}{settings}\n")
             self.assertEqual(len(self.examine("dns")), count, settings)
+
+    def test_own_options_that_lack_unbound_are_named_as_the_cause(self) -> None:
+        self.failing_names.add(SPAMHAUS)
+        self.patch(spam_filter, "_SETTINGS_FOLDER", self.folder)
+        self.patch(spam_filter, "RESOLVER_FILE", self.folder / "resolver.inc")
+        (self.folder / "local.d").mkdir()
+        (self.folder / "local.d/options.inc").write_text("history_rows = 1000;")
+        self.assert_next_step("open outgoing port 53", about="blocklists", severity=RemarkSeverity.WARNING)
+        spam_filter.RESOLVER_FILE.touch()
+        self.assert_next_step("options.inc", about="blocklists", severity=RemarkSeverity.WARNING)
 
     def test_unbound_is_asked_instead_of_the_systems_resolver(self) -> None:
         self.failing_names.add(SPAMHAUS)
