@@ -23,11 +23,12 @@ from sora.host.setup.configuration import TLS_FOLDER, find_certificate_files, fi
 
 CHALLENGE_PATH: Final = "/.well-known/acme-challenge/"
 RELOAD_UNIT: Final = "sora-nginx.path"
+_IMPORT_STEP: Final = r"grep -qx 'import sora' {folder}/Caddyfile || printf '\nimport sora\n' >> {folder}/Caddyfile"
 _STEPS: Final = {
     "nginx": ("{print} > /etc/nginx/sites-enabled/sora", "nginx -t", "systemctl reload nginx"),
     "caddy": (
         "{print} > /etc/caddy/sora",
-        "grep -qx 'import sora' /etc/caddy/Caddyfile || echo 'import sora' >> /etc/caddy/Caddyfile",
+        _IMPORT_STEP.format(folder="/etc/caddy"),
         "systemctl reload caddy",
     ),
 }
@@ -57,7 +58,8 @@ _NEIGHBOUR_STEPS: Final = {
     ),
     "caddy": (
         "{print} > $FOLDER/sora",
-        "grep -qx 'import sora' $FOLDER/Caddyfile || echo 'import sora' >> $FOLDER/Caddyfile",
+        # Often only the Caddyfile is mounted, and Caddy does not start with an import that it cannot find.
+        f"docker exec $NAME ls /etc/caddy/sora && ({_IMPORT_STEP.format(folder='$FOLDER')})",
         "docker exec $NAME caddy reload --config /etc/caddy/Caddyfile",
     ),
     "traefik": tuple(step.replace("/etc/traefik/dynamic", "$FOLDER") for step in _TRAEFIK_STEPS),
@@ -91,7 +93,7 @@ _NGINX_WEBMAIL: Final = """\
 _NGINX_REDIRECT: Final = "    location / {\n        return 301 https://$host$request_uri;\n    }\n"
 _TRAEFIK_HEAD: Final = """\
 # This is for the directory of Traefik's file provider. If Traefik has an httpChallenge, its entry point on port 80
-# needs `allowACMEByPass: true`, or sora gets no certificates.
+# needs `allowACMEByPass: true` (from Traefik 2.11.9 and 3.1.3), or sora gets no certificates.
 http:
   middlewares:
     sora-https:
@@ -198,9 +200,9 @@ def _format_heading(kind: str) -> str:
     lines, steps = ["Run this on the machine, as root, beside compose.yaml:"], _MACHINE_STEPS[kind]
     if engine.find_web_server_place() == "container":
         network, folder = f"{os.environ.get('SORA_PROJECT') or 'sora-host'}_default", engine.SHARED_CERTIFICATES
-        mount = "" if kind == "caddy" else f", and the volume {folder}:{folder}:ro"
+        mount = "the Caddyfile's directory as /etc/caddy" if kind == "caddy" else f"the volume {folder}:{folder}:ro"
         lines[:0] = [
-            f"Give the web server's container the external network {network}{mount}.",
+            f"Give the web server's container the external network {network}, and {mount}.",
             "Set NAME to its name, and FOLDER to the full path of the machine's directory that has its sites.",
         ]
         steps = _NEIGHBOUR_STEPS[kind]

@@ -1,6 +1,8 @@
 """The advice for a web server in front of the webmail."""
 
 import re
+import subprocess
+from pathlib import Path
 
 import yaml
 from twisted.trial import unittest
@@ -70,6 +72,15 @@ class ContainerSettingsTests(unittest.SynchronousTestCase):
     def test_traefik_prefers_the_challenges_by_their_longer_rule(self) -> None:
         routers = yaml.safe_load(self.make_settings("traefik", "machine"))["http"]["routers"].values()
         self.assertEqual(max(routers, key=lambda router: len(router["rule"]))["service"], "sora-challenges")
+
+    def test_caddyfile_gets_one_import_on_its_own_line_and_only_if_caddy_sees_the_file(self) -> None:
+        folder = Path(self.mktemp())
+        folder.mkdir()
+        (folder / "Caddyfile").write_text("}")
+        steps = "\n".join(re.findall("(?m)^#   (.*)", self.make_settings("caddy", "container")))
+        for result, expected in (("false", "}"), ("true", "}\nimport sora\n"), ("true", "}\nimport sora\n")):
+            subprocess.run(["sh", "-c", f"FOLDER=.; docker() {{ {result}; }}\n{steps}"], cwd=folder, check=False)
+            self.assertEqual((folder / "Caddyfile").read_text(), expected)
 
     def test_only_caddy_needs_no_volume_with_certificates(self) -> None:
         kinds = [kind for kind in web_server.SETTINGS_MAKERS if "volume" not in self.make_settings(kind, "container")]
