@@ -36,7 +36,8 @@ services:
       - "993:993"
       - "4190:4190"
       - "${SORA_ADMIN_ADDRESS:-8443}:8443"
-      - "127.0.0.1:11334:11334"
+      # Rspamd's page gets any free port, because the machine may have an Rspamd of its own.
+      - "127.0.0.1::11334"
     logging:
       driver: json-file
       options: {max-size: 100m}

@@ -293,7 +293,7 @@ try_answering_blocklists() {
 }
 
 try_page_of_rspamd() {
-    local password page=(curl --silent --show-error --fail http://127.0.0.1:11334/stat)
+    local password page=(curl --silent --show-error --fail "http://$(podman port $CONTAINER 11334/tcp)/stat")
     password=$(in_host sed -n 's/^password = "\(.*\)";/\1/p' /etc/rspamd/local.d/worker-controller.inc)
     "${page[@]}" --header "Password: $password"
     expect_failure 'error: 40' "${page[@]}" --header 'Password: q1'

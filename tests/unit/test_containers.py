@@ -79,6 +79,10 @@ class MailHostTests(unittest.SynchronousTestCase):
         self.assertEqual({one.rpartition(":")[2] for one in service["volumes"]}, set(MOUNT_POINTS.values()))
         self.assertEqual({"privileged", "cap_add"} & set(service), set())
 
+    def test_page_of_rspamd_takes_any_free_port_of_loopback(self) -> None:
+        [service] = yaml.safe_load((ETC.parent / "compose.yaml").read_text())["services"].values()
+        self.assertEqual([one.split(":")[:2] for one in service["ports"] if "11334" in one], [["127.0.0.1", ""]])
+
     def test_plain_build_gives_the_store_alone(self) -> None:
         self.assertEqual(
             re.findall(r"(?m)^FROM .*", (ETC.parent / "Dockerfile").read_text())[-1], "FROM system AS store"
