@@ -17,6 +17,8 @@ from sora.net.dns_client import DnsQuery, DnsUnavailable
 WATCH_INTERVAL: Final = 60.0
 """Seconds between two looks at the records of a host."""
 EARLY_ORDERS_MAX: Final = 3
+FAILURES_MAX: Final = 500
+"""After so many failures in a row, only the daily retry is left. Let's Encrypt blocks a name after 1,152."""
 _HOUR: Final = 3_600.0
 _NAME_SERVERS_MAX: Final = 4
 
@@ -42,7 +44,7 @@ class AddressWatch:
         """Tell whether to repeat the order for a host now, after so many failures in a row."""
         host, now = self._hosts[name], self._clock.seconds()
         host.early_orders = [moment for moment in host.early_orders if moment > now - _HOUR]
-        if now < host.next_look or len(host.early_orders) >= EARLY_ORDERS_MAX:
+        if now < host.next_look or len(host.early_orders) >= EARLY_ORDERS_MAX or failures >= FAILURES_MAX:
             return False
         host.next_look = now + WATCH_INTERVAL
         addresses = await self._find_public_addresses(name)

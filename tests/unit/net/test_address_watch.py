@@ -6,7 +6,7 @@ from twisted.internet.task import Clock
 from twisted.trial import unittest
 
 from sora import aio
-from sora.net.address_watch import EARLY_ORDERS_MAX, WATCH_INTERVAL, AddressWatch
+from sora.net.address_watch import EARLY_ORDERS_MAX, FAILURES_MAX, WATCH_INTERVAL, AddressWatch
 from sora.net.dns_client import DnsUnavailable
 
 NAME = "mail.example.org"
@@ -59,6 +59,13 @@ class AddressWatchTests(unittest.SynchronousTestCase):
         self.assertEqual(self.count_orders(5, failures=4), 0)
         self.publish("AAAA")
         self.assertEqual(self.count_orders(1, failures=4), 1)
+
+    def test_new_addresses_end_no_pause_after_too_many_failures(self) -> None:
+        self.assertEqual(self.count_orders(1), 0)
+        self.publish("A", "192.0.2.1")
+        self.assertEqual(self.count_orders(1, failures=FAILURES_MAX - 1), 1)
+        self.publish("A", "192.0.2.2")
+        self.assertEqual(self.count_orders(1, failures=FAILURES_MAX), 0)
 
     def test_ever_changing_records_stay_within_the_authoritys_limit(self) -> None:
         count = 0
