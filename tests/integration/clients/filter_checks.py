@@ -30,6 +30,15 @@ FILES = {
     "/etc/resolv.conf": f"nameserver {PUBLIC_RESOLVER}\n",
     "/etc/unbound/unbound.conf.d/test.conf": blocklists.make_unbound_settings(INTERNET),
 }
+# A scan that began an hour ago, and in which no check has reported a failure.
+TIMED_OUT_SCAN = """
+rspamd_config = {get_all_opt = function() return {} end}
+local results = {get_metric_score = {-1}, get_timeval = os.time() - 3600}
+local task = setmetatable({}, {__index = function(_, name) return function() return results[name] end end})
+local rule = io.open('/etc/rspamd/local.d/classifier-bayes.conf'):read('*a'):match('<<EOD(.*)EOD')
+print('timed out: ' .. load(rule)()(task))
+os.exit()
+"""
 
 
 def start_name_server(*words: str) -> None:
@@ -94,6 +103,8 @@ def main() -> None:
     print_verdict("without a policy", FORGER, "mild-example.com")
     print_verdict("hidden sender", "172.18.0.1", "mild-example.com")
     print_verdict("genuine", GOOD_CLIENT, "strict-example.com")
+    Path("/run/scan.lua").write_text(TIMED_OUT_SCAN)
+    print(host.run_program("rspamadm", "lua", "--script", "/run/scan.lua").strip())
 
 
 if __name__ == "__main__":

@@ -15,6 +15,7 @@ forgery: add header, positive
 without a policy: no action, positive
 hidden sender: no action, negative
 genuine: no action, negative, learnt
+timed out: neither
 """
 
 

@@ -98,6 +98,9 @@ autolearn = <<EOD
 return function(task)
   if task:get_metric_action() == 'reject' then return 'spam' end
   if task:get_metric_score()[1] >= 0 then return 'neither' end
+  -- Checks that are cut off at the scan's time limit leave no symbol.
+  local limit = tonumber(rspamd_config:get_all_opt('options').task_timeout) or 8
+  if limit > 0 and require('rspamd_util').get_time() - task:get_timeval(true) > 0.9 * limit then return 'neither' end
   -- No list is asked about a private address, such as that of a gateway which hides the sender.
   local ip = task:get_from_ip()
   local is_private = ip and ip:is_valid() and ip:is_local() and tostring(ip) ~= '127.0.0.1' and tostring(ip) ~= '::1'
