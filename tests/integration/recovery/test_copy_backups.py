@@ -19,6 +19,13 @@ rsync() {
 }
 . "$0" copy place
 """
+# Compose finds the container only beside its file.
+WITH_ENGINE = """
+docker() {
+    if [ "$1" = inspect ]; then echo place; else ls compose.yaml; fi
+}
+. "$0" copy
+"""
 
 
 @long_test
@@ -81,3 +88,15 @@ class CopyBackupsTests(unittest.SynchronousTestCase):
     def test_link_in_place_of_a_folder_is_refused(self) -> None:
         (self.place / "chunks+").symlink_to((self.place / "chunks+").rename(self.folder / "other-disk"))
         self.assertIn("is a link", self.copy_backups()[1])
+
+    def test_destination_is_not_its_own_copy(self) -> None:
+        self.copy.parent.rename(self.folder / "former")
+        self.copy.parent.symlink_to("place")
+        self.assertIn("destination itself", self.copy_backups()[1])
+
+    def test_link_to_the_script_finds_the_container(self) -> None:
+        link = self.folder / "copy-backups"
+        link.symlink_to(CHECKOUT / "etc/host/copy-backups")
+        (self.place / "backups+" / NEW).touch()
+        subprocess.run(["bash", "-c", WITH_ENGINE, str(link)], cwd=self.folder, check=True)
+        self.assertEqual(self.list_copied("backups+"), {OLD, NEW})
