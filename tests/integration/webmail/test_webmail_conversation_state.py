@@ -20,6 +20,8 @@ INVITATION = make_message(
     "LOCATION:Room 7\r\nORGANIZER:mailto:bob@example.net\r\nEND:VEVENT\r\nEND:VCALENDAR\r\n--b--",
     more=f"{ONE}Content-Type: multipart/alternative; boundary=b\r\n",
 )
+IS_NOTICE_ABOVE_WRITE_BUTTON = """document.querySelector('.notice').getBoundingClientRect().bottom
+    <= document.querySelector('.list > .write').getBoundingClientRect().top"""
 READER_TEXT = "document.querySelector('.reader').innerText"
 RECORD_PRINTED = "addEventListener('beforeprint', () => (window.printed = document.querySelector('.reader').innerText))"
 
@@ -52,6 +54,7 @@ class ConversationStateTests(FolderTests):
             user.click("Report spam")
             self.wait_for_count("Junk", 1, "SUBJECT Letter")
             user.wait_for_text("No messages here.")
+            user.wait(IS_NOTICE_ABOVE_WRITE_BUTTON)
             self.search(user, "Invoice")
             user.wait(
                 "document.activeElement.matches('.row a') && document.activeElement.innerText.includes('Invoice')"
