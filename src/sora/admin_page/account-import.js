@@ -57,7 +57,7 @@ function preview({ accounts, skipped, warnings, ignored_columns: ignored }) {
   const others = accounts.filter(({ line }) => !warned.has(line));
   const describe = (/** @type {TableAccount} */ { name, aliases, quota, suspended }) =>
     [name, ...aliases, quota && formatStorageLimit(quota), suspended && t("status.suspended")].filter(Boolean).join(" · ");
-  return html`<p class="consequences" tabindex="-1">${t("import.found", { number: accounts.length })}</p>
+  return html`<p class="consequences" tabindex="-1">${t("import.found", { number: accounts.length + skipped.length })}</p>
     ${when(ignored.length, () => html`<p class="remark">${t("import.ignored", { columns: ignored.join(", ") })}</p>`)}
     ${scrolledList([...problems.map(problemItem), ...others.map((one) => item(one.email, describe(one)))])}`;
 }
@@ -138,7 +138,7 @@ class AccountImport {
     const hasPasswords = results.some((one) => one.password);
     const saveButton = () => html`<button type="button" class="outlined" @click=${this.savePasswords}>${t("import.save")}</button>`;
     const content = html`<div class="lines">
-      <p role="status">${t("import.created", { number: created.length, total: this.accounts.length })}</p>
+      <p role="status">${t("import.created", { number: created.length, total: results.length })}</p>
       ${scrolledList([...results.filter((one) => one.outcome !== "created"), ...created].map(resultItem))}
       ${when(hasPasswords, () => html`<p class="remark">${t("import.passwords")}</p>`)}
       <div class="buttons">

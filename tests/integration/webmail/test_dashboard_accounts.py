@@ -45,11 +45,11 @@ class AccountListTests(AdminPageTests):
             user.see(answer, "#step-message")
         user.browser.run(CHOOSE_FILE % json.dumps(TABLE))
         user.click("Continue")
-        for text in ("Accounts in the file: 3.", "ignored: room", "Line 5: its quota"):
+        for text in ("Accounts in the file: 4.", "ignored: room", "Line 5: its quota"):
             user.see(text, "dialog")
         user.click("Import accounts")
         user.see("Line 4:", "dialog")
-        user.see("Created: 2 of 3", "dialog")
+        user.see("Created: 2 of 4", "dialog")
         self.assertEqual(user.manage("GET", f"/profiles/{CARL}")["name"], "Carl Berg")
         open_imap(user, DORA, user.read("dialog code")).logout()
         user.see("Close", "dialog .buttons")
