@@ -100,6 +100,14 @@ function listBlockItems(email) {
   return [{ text: t("blocking.do"), icon: "block", act }];
 }
 
+/** Print a message without the others of its conversation, which message.css hides. */
+function printMessage(email) {
+  const article = document.querySelector(`.message[data-email="${email.id}"]`);
+  article?.setAttribute("data-printed", "");
+  addEventListener("afterprint", () => article?.removeAttribute("data-printed"), { once: true });
+  print();
+}
+
 function moreMenu(email) {
   const name = `${email.subject || t("no-subject")}.eml`;
   const contact = { text: t("message.add-sender"), icon: "user", act: () => holdKeysFor(addSender(email)) };
@@ -109,7 +117,7 @@ function moreMenu(email) {
     ...(email.from?.[0]?.email ? [contact] : []),
     { text: t("filters.like"), icon: "filter", act: () => holdKeysFor(filterLike(email)) },
     ...listBlockItems(email),
-    { text: t("message.print"), icon: "print", act: () => afterDrawing(() => print()) },
+    { text: t("message.print"), icon: "print", act: () => afterDrawing(() => printMessage(email)) },
     { text: t("message.source"), icon: "code", act: () => showSource(email) },
     { text: t("message.save"), icon: "download", href: downloadUrl(email.blobId, name, "message/rfc822"), name },
   ]);
