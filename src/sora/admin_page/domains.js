@@ -23,7 +23,7 @@ let opened = null;
 
 const list = new PagedList(async (_, after) => {
   const answer = await call("domains", { limit: PAGE, after, with_storage: true });
-  return [answer.domains, answer.next_after];
+  return [answer.domains.map((row, index) => ({ ...row, storage: answer.storage[index] })), answer.next_after];
 });
 
 /** Return the saved terms of a customer and a draft of them; null for customers, and for a server's only domain. */

@@ -518,8 +518,6 @@ class Domain:
 
     domain: str
     accounts: int
-    storage: int | None
-    """The bytes of all messages; None without `with_storage`."""
 
 
 @attrs.frozen
@@ -528,6 +526,8 @@ class Domains:
 
     domains: tuple[Domain, ...]
     next_after: str | None
+    storage: tuple[int, ...] | None
+    """The bytes of all messages of each domain, in the same order; None without `with_storage`."""
 
 
 @attrs.frozen
@@ -548,11 +548,9 @@ async def _sum_storage(caller: AdministrationCaller, domain: str) -> int:
 async def list_domains(caller: AdministrationCaller, command: ListDomains) -> Domains:
     """List domains with the number of their accounts, deleted ones included."""
     rows = await list_all_domains(caller, after=command.after, limit=command.limit + 1)
-    page = [
-        Domain(name, count, await _sum_storage(caller, name) if command.with_storage else None)
-        for name, count in rows[: command.limit]
-    ]
-    return Domains(tuple(page), page[-1].domain if len(rows) > len(page) else None)
+    page = [Domain(name, count) for name, count in rows[: command.limit]]
+    storage = tuple([await _sum_storage(caller, one.domain) for one in page]) if command.with_storage else None
+    return Domains(tuple(page), page[-1].domain if len(rows) > len(page) else None, storage)
 
 
 class Role(Enum):

@@ -61,11 +61,9 @@ class AccountsApiTests(ApiTestCase):
         self.assertEqual([row["email"] for row in found], ["z@example.com"])
         self.assertEqual(
             self.call_ok("GET", "/domains")["domains"],
-            [
-                {"domain": "example.com", "accounts": 1, "storage": None},
-                {"domain": "example.org", "accounts": 4, "storage": None},
-            ],
+            [{"domain": "example.com", "accounts": 1}, {"domain": "example.org", "accounts": 4}],
         )
+        self.assertEqual(self.call_ok("GET", "/domains?with_storage=true")["storage"], [0, 0])
         self.assertEqual(self.call_ok("GET", "/domains?limit=1")["next_after"], "example.com")
 
     def test_admin_api_patch_changes_only_the_given_account_fields(self) -> None:
