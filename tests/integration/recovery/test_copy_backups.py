@@ -100,3 +100,10 @@ class CopyBackupsTests(unittest.SynchronousTestCase):
         (self.place / "backups+" / NEW).touch()
         subprocess.run(["bash", "-c", WITH_ENGINE, str(link)], cwd=self.folder, check=True)
         self.assertEqual(self.list_copied("backups+"), {OLD, NEW})
+
+    def test_copy_has_the_folder_for_new_files_but_no_unfinished_or_foreign_file(self) -> None:
+        for name in ("arriving", "photos"):
+            self.place.with_name(name).mkdir()
+            (self.place.with_name(name) / "file").touch()
+        self.assertEqual(self.copy_backups(), (0, ""))
+        self.assertEqual((self.list_copied(".."), self.list_copied("../arriving")), ({"arriving", "objects"}, set()))
