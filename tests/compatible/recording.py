@@ -222,8 +222,10 @@ class RecordedServer:
                 words += [] if value is True else [str(value)]
         self._make_maildir()
         done = warm.run("sora-admin", *words, cwd=self._folder, expect=None)
+        # The trace has a line of JSON for each record, newest first. Those of earlier calls may have been written late.
+        output = done.stdout.rstrip().rpartition("\n")[2] if call.action == "messages trace" else done.stdout
         try:
-            return done.returncode, json.loads(done.stdout)
+            return done.returncode, json.loads(output)
         except ValueError:
             return done.returncode, " ".join((done.stderr + done.stdout).split())
 
