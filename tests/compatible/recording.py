@@ -222,8 +222,8 @@ class RecordedServer:
                 words += [] if value is True else [str(value)]
         self._make_maildir()
         done = warm.run("sora-admin", *words, cwd=self._folder, expect=None)
-        # The trace has a line of JSON for each record, newest first. Those of earlier calls may have been written late.
-        output = done.stdout.rstrip().rpartition("\n")[2] if call.action == "messages trace" else done.stdout
+        # Lists have a line of JSON for each record. The trace may begin with late records of earlier calls.
+        output = done.stdout.rstrip().rpartition("\n")[2] if done.stdout.startswith('{"') else done.stdout
         try:
             return done.returncode, json.loads(output)
         except ValueError:
