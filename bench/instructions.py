@@ -1,4 +1,4 @@
-"""`python -m bench --instructions`: the instructions of everyday operations, which hardly depend on the machine's load.
+"""`python -m bench --instructions`: the instructions of everyday operations, with their later work.
 
 Counting slows the server down about fifty times, but not its timers. So the jobs process is paused while the client
 works, and then finds all changes at once, as after a burst at full speed. What idling costs is subtracted.
