@@ -62,7 +62,7 @@ def may_have_text_in_files(raw: bytes, structure: bytes, is_document: Callable[[
     paired with those of BODYSTRUCTURE by their order. Any doubt gives True, and leaves the decision to `list_files`.
     """
     pieces = _PART_IN_STRUCTURE.split(structure.decode("latin-1").lower())[1:]
-    starts = [header.end() for header in _PART_HEADER.finditer(raw) if _BASE64_FIELD.search(header[0])]
+    starts = _find_base64_starts(raw)
     if not pieces or len(starts) != sum('"base64"' in fields for fields in pieces[2::3]):
         return True
     next_starts = iter(starts)
@@ -78,6 +78,17 @@ def may_have_text_in_files(raw: bytes, structure: bytes, is_document: Callable[[
         if not _PICTURE.match(beginning) and (is_too_short or is_document(beginning) or _may_be_readable(beginning)):
             return True
     return False
+
+
+def _find_base64_starts(raw: bytes) -> list[int]:
+    """Return the end of each part's header that declares base64."""
+    starts, position = [], 0
+    # Base64 has no hyphen, and `find` passes it much faster than a pattern.
+    while (hyphen := raw.find(b"-", position + 1)) > 0 and (header := _PART_HEADER.search(raw, hyphen - 1)):
+        position = header.end()
+        if _BASE64_FIELD.search(header[0]):
+            starts.append(position)
+    return starts
 
 
 def _may_be_readable(beginning: bytes) -> bool:

@@ -30,6 +30,11 @@ class DescribedBodyTests(unittest.SynchronousTestCase):
         for file in (*(start + NOISE for start in starts), b"plain words", "Привет".encode("utf-16")):
             self.assertFalse(is_left_unread(PHOTOGRAPH, file), file[:10])
 
+    def test_hyphens_in_the_text_and_in_a_file_hide_no_later_file(self) -> None:
+        hyphens = {"first": b"\r\n- a well-known list --\r\n-", "padding": b"-\r\n"}
+        self.assertTrue(is_left_unread(PHOTOGRAPH, PHOTOGRAPH, **hyphens))
+        self.assertFalse(is_left_unread(PHOTOGRAPH, b"%PDF-1.4" + NOISE, **hyphens))
+
     def test_file_is_read_if_empty_lines_hide_its_beginning(self) -> None:
         self.assertFalse(is_left_unread(NOISE[:900] + b"%PDF-1.4", padding=b"\r\n" * 700))
 
