@@ -1,47 +1,34 @@
 """`python -m bench --instructions`: the instructions of everyday operations, with their later work.
 
-Counting slows the server down about fifty times, but not its timers. So the jobs process is paused while the client
-works, and then finds all changes at once, as after a burst at full speed. What idling costs is subtracted.
+Several jobs look for work once a minute. So each count lasts whole minutes, and as many idle minutes are subtracted.
 """
 
 import argparse
-import contextlib
 import json
-import os
-import shlex
+import math
 import shutil
-import signal
-import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from random import Random
 
-from bench.callgrind import Callgrind
 from bench.driver import ConnectionScripts, LoadDriver
 from bench.measurement import BenchmarkSizes, Measurement
 from bench.messages import make_message
-from bench.processes import ProcessTree
 from bench.report import format_table, print_line
 from bench.scripts import make_append, make_command, make_delivery, make_phone_session
-from bench.servers.server import ServerUnavailable, make_address
-from bench.servers.sora import SoraServer
+from bench.servers.counted_sora import GROUPS, TIMEOUT, CountedSoraServer, Counts
+from bench.servers.server import make_address
 from bench.workloads.deliveries import SMALL, message_numbers
 
-_GROUPS = ("worker", "jobs", "parent", "PostgreSQL")
 _READER, _RECIPIENT = 1, 2
 _INBOX_SIZE = 200
 _FIRST_RUN_COUNT = 20
 """Operations that are not counted, because they fill caches and prepare statements."""
-_QUIET_SECONDS = 12
+_QUIET_SECONDS = 10
 """Time for the last rounds of the jobs."""
-_IDLE_SECONDS = 20
-_TIMEOUT = 600.0
-
-Counts = dict[str, float]
-"""Instructions, by the group of processes."""
 
 
 def _make_stores(measurement: Measurement, count: int) -> ConnectionScripts:
@@ -68,125 +55,35 @@ def _make_phone_sessions(measurement: Measurement, count: int) -> ConnectionScri
 
 
 _OPERATIONS: dict[str, tuple[Callable[[Measurement, int], ConnectionScripts], int]] = {
-    "store": (_make_stores, 600),
-    "append": (_make_appends, 250),
-    "deliver": (_make_deliveries, 250),
-    "phone": (_make_phone_sessions, 150),
+    "store": (_make_stores, 1_600),
+    "append": (_make_appends, 500),
+    "deliver": (_make_deliveries, 500),
+    "phone": (_make_phone_sessions, 400),
 }
 """The function that makes the scripts of an operation, and how many are counted."""
 
 
-class CountedSoraServer(SoraServer):
-    """sora with one worker, which can be restarted under callgrind."""
-
-    start_timeout = _TIMEOUT
-
-    def __init__(self, directory: Path, settings: str, checkout: Path | None) -> None:
-        super().__init__(directory, settings, 1, checkout)
-        self._callgrind = Callgrind(directory / "callgrind")
-        self._postgres: subprocess.Popen[bytes] | None = None
-        self._groups: dict[int, str] = {}
-        """The group of each process that was ever seen."""
-
-    def restart_under_callgrind(self) -> None:
-        """Restart without autovacuum, which would come at random moments."""
-        with self.open_database() as database:
-            database.execute("ALTER SYSTEM SET autovacuum = off")
-            database.execute("VACUUM ANALYZE")
-        self.stop()
-        self.launcher = self._callgrind.make_launcher("twistd")
-        # sora adopts a PostgreSQL that runs already.
-        last_command = next(self.state.rglob("postmaster.opts"))
-        command = [*self._callgrind.make_launcher("postgres"), *shlex.split(last_command.read_text("utf-8"))]
-        self._postgres = subprocess.Popen(  # noqa: S603  our own arguments
-            command, user=last_command.owner(), group=last_command.group(), cwd="/", stderr=subprocess.DEVNULL
-        )
-        while not last_command.with_suffix(".pid").exists() and self._postgres.poll() is None:
-            time.sleep(0.1)
-        self.start()
-
-    def stop(self) -> None:
-        """End the server and its PostgreSQL."""
-        super().stop()
-        if self._postgres is not None:
-            self._postgres.send_signal(signal.SIGQUIT)
-            self._postgres.wait()
-
-    @contextlib.contextmanager
-    def count_instructions(self) -> Iterator[None]:
-        """Count the instructions of all processes."""
-        # Valgrind 3.19 cannot deliver the SIGCHLD for a paused child to the fork server, and ends it.
-        with self.pause_process("sora template"):
-            self._callgrind.start_counting(self._list_processes())
-            yield
-
-    def collect_counts(self) -> Counts:
-        """Return the instructions since the last call. Processes that were never seen are those of PostgreSQL."""
-        counts = dict.fromkeys(_GROUPS, 0.0)
-        for pid, count in self._callgrind.collect_counts(self._list_processes()).items():
-            counts[self._groups.get(pid, "PostgreSQL")] += count
-        if not all(counts.values()):
-            raise ServerUnavailable(f"a process has ended: {(self.directory / 'output.log').read_text()[-4000:]}")
-        return counts
-
-    @contextlib.contextmanager
-    def pause_process(self, name: str) -> Iterator[None]:
-        """Keep one of sora's processes from running."""
-        pid = next(pid for pid in self.processes.list_pids() if Path(f"/proc/{pid}/comm").read_text().strip() == name)
-        os.kill(pid, signal.SIGSTOP)
-        try:
-            yield
-        finally:
-            os.kill(pid, signal.SIGCONT)
-
-    def finish_later_work(self) -> None:
-        """Wait for the uploads, the text packs and the journal."""
-        time.sleep(_QUIET_SECONDS)
-        self.settle()
-        time.sleep(_QUIET_SECONDS)
-
-    def _list_processes(self) -> dict[int, str]:
-        assert self._postgres is not None  # noqa: S101  for the type
-        running = dict.fromkeys(ProcessTree(self._postgres.pid, {}, "").list_pids(), "PostgreSQL")
-        for pid in self.processes.list_pids():
-            with contextlib.suppress(OSError):
-                if group := find_group(Path(f"/proc/{pid}/cmdline").read_bytes()):
-                    running[pid] = group
-        self._groups |= running
-        return running
-
-
-def find_group(command_line: bytes) -> str | None:
-    """Return the group of one of sora's processes; None for the fork server and parsers, which have no work here."""
-    program, _, role = command_line.partition(b" ")
-    if program != b"sora":
-        return "parent" if b"--nodaemon" in command_line else None
-    return next((group for group in ("worker", "jobs") if role.startswith(group.encode())), None)
-
-
-def _warm_up(server: CountedSoraServer, names: list[str]) -> Measurement:
-    """Fill an inbox, restart the server under callgrind, and run each operation a few times."""
+def _fill_inbox(server: CountedSoraServer) -> Measurement:
     measurement = Measurement(server, BenchmarkSizes(), LoadDriver())
-    measurement.driver.answer_timeout = _TIMEOUT
+    measurement.driver.answer_timeout = TIMEOUT
     measurement.fill_inboxes([_READER], _INBOX_SIZE)
     measurement.close_connections()
-    server.restart_under_callgrind()
-    for name in names:
-        measurement.prepare([_OPERATIONS[name][0](measurement, _FIRST_RUN_COUNT)])
-    measurement.close_connections()
-    server.finish_later_work()
     return measurement
 
 
-def _count_idling(server: CountedSoraServer) -> Counts:
-    """Return the instructions of an idle second: the least of three samples, because a late job can fall into one."""
-    samples = []
-    server.collect_counts()
-    for _ in range(3):
-        start = time.monotonic()
-        time.sleep(_IDLE_SECONDS)
-        samples.append((server.collect_counts(), time.monotonic() - start))
-    return {group: min(counts[group] / seconds for counts, seconds in samples) for group in _GROUPS}
+def _warm_up(server: CountedSoraServer, measurement: Measurement, names: list[str]) -> None:
+    with server.run_burst():
+        for name in names:
+            measurement.prepare([_OPERATIONS[name][0](measurement, _FIRST_RUN_COUNT)])
+    measurement.close_connections()
+
+
+def _count_whole_minutes(server: CountedSoraServer, start: float) -> tuple[Counts, int]:
+    """Wait until the jobs are quiet and whole minutes have passed since `start`; return the counts and the minutes."""
+    elapsed = time.monotonic() - start
+    minutes = math.ceil((elapsed + _QUIET_SECONDS) / 60)
+    time.sleep(minutes * 60 - elapsed)
+    return server.collect_counts(), minutes
 
 
 def _count_operations(server: CountedSoraServer, measurement: Measurement, names: list[str]) -> dict[str, Counts]:
@@ -196,17 +93,19 @@ def _count_operations(server: CountedSoraServer, measurement: Measurement, names
         print_line(f"counting {name}")
         make_scripts, count = _OPERATIONS[name]
         scripts = make_scripts(measurement, count)
-        server.collect_counts()
         start = time.monotonic()
-        with server.pause_process("sora jobs"):
+        server.collect_counts()
+        with server.run_burst():
             measurement.prepare([scripts])
-        server.finish_later_work()
-        results[name] = server.collect_counts(), time.monotonic() - start
+        results[name] = _count_whole_minutes(server, start)
         measurement.close_connections()
-    idling = _count_idling(server)
+    print_line("counting an idle minute")
+    start = time.monotonic()
+    server.collect_counts()
+    idling, _ = _count_whole_minutes(server, start)
     return {
-        name: {group: max(0.0, counts[group] - idling[group] * seconds) / _OPERATIONS[name][1] for group in _GROUPS}
-        for name, (counts, seconds) in results.items()
+        name: {group: max(0.0, counts[group] - idling[group] * minutes) / _OPERATIONS[name][1] for group in GROUPS}
+        for name, (counts, minutes) in results.items()
     }
 
 
@@ -222,8 +121,12 @@ def run_instruction_count(options: argparse.Namespace) -> int:
         server = CountedSoraServer(Path(directory), settings, options.checkout)
         try:
             server.set_up()
-            measurement = _warm_up(server, names)
-            with server.count_instructions():
+            measurement = _fill_inbox(server)
+            server.restart_under_callgrind()
+            # Valgrind 3.19 cannot deliver the SIGCHLD for a paused child to the fork server, and ends it.
+            with server.pause_process("sora template"):
+                _warm_up(server, measurement, names)
+                server.start_counting()
                 results = _count_operations(server, measurement, names)
         finally:
             server.stop()
@@ -231,7 +134,7 @@ def run_instruction_count(options: argparse.Namespace) -> int:
         [name, *(f"{count / 1000:,.0f}" for count in (*counts.values(), sum(counts.values())))]
         for name, counts in results.items()
     ]
-    headings = ["thousand instructions", *_GROUPS, "all"]
+    headings = ["thousand instructions", *GROUPS, "all"]
     sys.stdout.write(format_table(headings, rows, range(1, len(headings))) + "\n")
     if options.json is not None:
         options.json.write_text(json.dumps(results, indent=1) + "\n", "utf-8")

@@ -20,6 +20,9 @@ SELECT count(*) FROM waiting_texts
 """
 _UNASSIGNED_TEXTS = "SELECT count(*) FROM waiting_texts WHERE account_id IS NULL"
 _WAITING_ATTACHMENTS = "SELECT count(*) FROM bodies WHERE attachments = 1"
+_TAKE_JOURNAL_LEASE = """
+UPDATE leases SET turn = turn + 1, until = now() + interval '{:d}s' WHERE name = 'journal' RETURNING turn
+"""
 ROWS_READ = """
 SELECT t.relname, t.seq_tup_read
        + (SELECT coalesce(sum(i.idx_tup_read), 0)::bigint FROM pg_stat_user_indexes AS i WHERE i.relid = t.relid)
@@ -37,6 +40,8 @@ class SoraDatabase:
         self._connection: Any = psycopg2.connect(host=lock[4], port=int(lock[3]), user="postgres", dbname="sora")
         self._connection.autocommit = True
         self._query_count = 0
+        self.socket_directory = lock[4]
+        self.backend_pid: int = self._connection.get_backend_pid()
 
     def _query(self, statement: str) -> list[tuple[Any, ...]]:
         self._query_count += 1
@@ -72,6 +77,14 @@ class SoraDatabase:
     def count_waiting_attachments(self) -> int:
         """Return the number of bodies whose attachments have not been read yet."""
         return int(self._query(_WAITING_ATTACHMENTS)[0][0])
+
+    def count_journal_notes(self) -> int:
+        """Return the number of changes that wait for a segment."""
+        return int(self._query("SELECT count(noted_at) FROM journal_notes")[0][0])
+
+    def take_journal_lease(self, seconds: int) -> bool:
+        """Keep the server from storing segments for so long from now; return False if it has never stored one."""
+        return bool(self._query(_TAKE_JOURNAL_LEASE.format(seconds)))
 
     def count_rows_read(self) -> Counter[str]:
         """Return the rows that were read so far, by table. Those of the last ten seconds may be missing."""

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from bench.callgrind import Callgrind
-from bench.instructions import find_group
+from bench.servers.counted_sora import find_group
 from twisted.trial import unittest
 
 
