@@ -416,7 +416,7 @@ class BackupSection:
     """Backups by `sora-admin backup`, and the copying between them."""
 
     place: str | None = setting(
-        TEXT, None, "Where backups are kept: an absolute directory, or s3://BUCKET/PREFIX.", example="/var/backups/sora"
+        TEXT, None, "The backup destination: an absolute directory, or s3://BUCKET/PREFIX.", example="/var/backups/sora"
     )
     keep: float | None = setting(
         in_range(RETENTION, 1.0),

@@ -48,7 +48,7 @@ def choose_place(configuration: "Configuration", given: str | None, option: str)
     "--to",
     "place",
     metavar=PLACE,
-    help="Where all backups of this server are kept. Default: backup.place.",
+    help="The destination for all backups of this server. Default: backup.place.",
     type=RECORDED_TEXT,
 )
 @click.option(

@@ -36,9 +36,8 @@ def doctor(
 
     It sends mail through Postfix to this server and reads it, and checks the DNS, certificates, ports, queues, disk
     space, clock and backups. CHECK: only settings, server, storage, replication, cells, directory, ports, certificates,
-    mail, dns, relay, owners, forwards, queue, disk, clock, journal or backups.
-    Without --config it uses /etc/sora.toml, if
-    there is one.
+    mail, dns, relay, addresses, owners, forwards, queue, attachments, disk, clock, journal or backups.
+    Without --config it uses /etc/sora.toml, if there is one.
     The exit code is 1 if anything does not work; warnings do not count.
     """
     # These imports take most of a second, and `--help` does not need them.

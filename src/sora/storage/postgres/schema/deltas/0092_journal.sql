@@ -50,7 +50,7 @@ CREATE TABLE journal_watch (
 );
 COMMENT ON TABLE journal_watch IS
     'The copy of the database that was last compared with the journal, why it waits for the operator, its position when '
-    'it saw another database in use, the last sign of life, the last round of a node that writes the journal, and the '
+    'it saw another database in use, the last heartbeat, the last round of a node that writes the journal, and the '
     'newest base.';
 
 CREATE TABLE unmerged_states (

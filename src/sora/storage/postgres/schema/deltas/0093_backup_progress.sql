@@ -13,7 +13,7 @@ CREATE UNLOGGED TABLE backup_progress (
     lacking      bigint NOT NULL DEFAULT 0
 );
 COMMENT ON TABLE backup_progress IS
-    'The last segment that the place of the backups can restore, and the moment before which it has all changes. The '
+    'The last segment that the backup destination can restore, and the moment before which it has all changes. The '
     'node that has last tried to copy, why that failed, and the bodies that could not be copied since the last backup.';
 
 ALTER TABLE journal_watch ADD unverified_from text;

@@ -1,5 +1,5 @@
 -- compat: 103
--- The comparison with the object store and the place of the backups (docs/design/recovery.md).
+-- The comparison with the object store and the backup destination (docs/design/recovery.md).
 
 ALTER TABLE journal_watch
     ADD store_sign       bigint NOT NULL DEFAULT 0,
@@ -12,10 +12,10 @@ ALTER TABLE journal_watch
     ADD place_checked_by text,
     ADD place_hold       text,
     ADD skipped_by       text;
-COMMENT ON COLUMN journal_watch.store_sign IS 'The number of the last known sign of life in the object store.';
+COMMENT ON COLUMN journal_watch.store_sign IS 'The number of the last known heartbeat in the object store.';
 COMMENT ON COLUMN journal_watch.store_sites IS 'The sites at which this database has been the writer of the object store.';
-COMMENT ON COLUMN journal_watch.place_sign IS 'As `store_sign`, for the place of the backups.';
-COMMENT ON COLUMN journal_watch.place_sites IS 'As `store_sites`, for the place of the backups.';
+COMMENT ON COLUMN journal_watch.place_sign IS 'As `store_sign`, for the backup destination.';
+COMMENT ON COLUMN journal_watch.place_sites IS 'As `store_sites`, for the backup destination.';
 COMMENT ON COLUMN journal_watch.idle_periods IS 'The periods for which the journal has stayed at `idle_position`.';
 COMMENT ON COLUMN journal_watch.place_checked_by IS 'The copy of the database that was last compared with `place`.';
 COMMENT ON COLUMN journal_watch.place_hold IS 'Why that comparison makes the database wait for the operator.';

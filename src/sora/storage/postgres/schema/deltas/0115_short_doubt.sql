@@ -1,5 +1,5 @@
 -- compat: 113
--- Scheduled mail waits only some minutes for the place of the backups, and sessions do not wait at all.
+-- Scheduled mail waits only some minutes for the backup destination, and sessions do not wait at all.
 
 ALTER TABLE journal_watch ADD doubted_at timestamptz;
 COMMENT ON COLUMN journal_watch.doubted_at IS 'The first start since which `place` has not been compared.';
