@@ -176,6 +176,36 @@ class BatchedFlagTests(FlagTests):
         self.assertEqual(words, [(60,)])
 
 
+class SingleFlagTests(FlagTests):
+    """A change of one message's system flags, which has an SQL function of its own."""
+
+    async def test_single_flag_change_keeps_the_change_that_it_waited_for(self) -> None:
+        other = server().connect(self.settings.name)
+        self.addCleanup(other.close)
+        other.autocommit = False
+        other.cursor().execute("SELECT change_single_flags(%s, 1, -1, %s, false)", (self.inbox, SEEN))
+        change = self.store_flags(self.inbox, (1,), FLAGGED)
+        waiting = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
+        while not self.sql(waiting):
+            await sleep(reactor, 0.01)
+        other.commit()
+        await change
+        self.assertEqual(self.flags(self.inbox)[0], (1, SEEN | FLAGGED))
+
+    async def test_single_undelete_resets_the_counters(self) -> None:
+        for mode in (FlagChangeMode.ADD, FlagChangeMode.REMOVE):
+            await self.store_flags(self.inbox, (1,), DELETED, change=mode)
+        self.assertEqual(self.sql("SELECT deleted, deleted_size FROM mailboxes WHERE id = %s", (self.inbox,)), [(0, 0)])
+
+    async def test_single_flag_change_notifies_other_nodes_of_its_modseq(self) -> None:
+        listener = server().connect(self.settings.name)
+        self.addCleanup(listener.close)
+        listener.cursor().execute("LISTEN sora")
+        (stored,) = await self.store_flags(self.inbox, (1,), SEEN)
+        listener.cursor().execute("SELECT 1")
+        self.assertIn(f"{self.inbox}:{stored.modseq}", [notice.payload for notice in listener.notifies])
+
+
 SPY = """
 CREATE TABLE spied (waits text);
 CREATE FUNCTION spy() RETURNS trigger LANGUAGE plpgsql AS $$
@@ -209,10 +239,10 @@ class DiskTests(FlagTests):
     async def test_flag_changes_use_asynchronous_commit_unless_configured_otherwise(self) -> None:
         for wait, expected in ((False, "off"), (True, "on")):
             store = await self.open_with_policy(flags_wait_for_disk=wait)
-            for uids in ((1,), tuple(range(1, BULK_MIN + 1))):
+            for uids, words in (((1,), ()), ((1,), ("word",)), (tuple(range(1, BULK_MIN + 1)), ("word",))):
                 for change in (FlagChangeMode.ADD, FlagChangeMode.REMOVE):
-                    await store.messages.store_flags(self.inbox, [FlagChange(uids, change, SEEN, ("word",))])
-                    self.assertEqual(self.read_commit_modes(), {expected}, (wait, len(uids)))
+                    await store.messages.store_flags(self.inbox, [FlagChange(uids, change, SEEN, words)])
+                    self.assertEqual(self.read_commit_modes(), {expected}, (wait, len(uids), words))
 
     async def test_delivery_and_expunge_commit_synchronously_even_if_flag_changes_do_not(self) -> None:
         self.settings = attrs.evolve(self.settings, min_connections=1, max_connections=1)
