@@ -172,7 +172,8 @@ def _measure_disk(server: Server) -> dict[str, float]:
 
 
 def _measure_everything(servers: Sequence[Server]) -> Figures:
-    time.sleep(2 * _QUIET_SECONDS)
+    # Autovacuum and the sleeping jobs come once a minute. Their work on the new mail must not count as idling.
+    time.sleep(2 * _IDLE_SECONDS)
     idling = _measure_idling(servers)
     figures = {f"idle, {counter} a second": row for counter, row in idling.items()}
     figures |= {f"a minute with one message, {name}": row for name, row in _measure_lone_message(servers).items()}

@@ -25,8 +25,6 @@ from bench.workloads.deliveries import SMALL, message_numbers
 
 _READER, _RECIPIENT = 1, 2
 _INBOX_SIZE = 200
-_FIRST_RUN_COUNT = 20
-"""Operations that are not counted, because they fill caches and prepare statements."""
 _QUIET_SECONDS = 10
 """Time for the last rounds of the jobs."""
 
@@ -50,7 +48,7 @@ def _make_deliveries(measurement: Measurement, count: int) -> ConnectionScripts:
 
 def _make_phone_sessions(measurement: Measurement, count: int) -> ConnectionScripts:
     connection = measurement.add_connection(measurement.server.imap, reconnects=True)
-    chance = Random(count)  # noqa: S311  no secret
+    chance = Random(next(message_numbers))  # noqa: S311  no secret
     return connection, [make_phone_session(make_address(_READER), _INBOX_SIZE, chance) for _ in range(count)]
 
 
@@ -72,10 +70,12 @@ def _fill_inbox(server: CountedSoraServer) -> Measurement:
 
 
 def _warm_up(server: CountedSoraServer, measurement: Measurement, names: list[str]) -> None:
-    with server.run_burst():
-        for name in names:
-            measurement.prepare([_OPERATIONS[name][0](measurement, _FIRST_RUN_COUNT)])
-    measurement.close_connections()
+    """Run all operations once without counting, so that PostgreSQL plans its statements for filled tables."""
+    for name in names:
+        make_scripts, count = _OPERATIONS[name]
+        with server.run_burst():
+            measurement.prepare([make_scripts(measurement, count)])
+        measurement.close_connections()
 
 
 def _count_whole_minutes(server: CountedSoraServer, start: float) -> tuple[Counts, int]:
