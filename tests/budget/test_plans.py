@@ -63,6 +63,13 @@ CLAIM: Final = f"""
 SELECT count(*) FROM claim_due_uploads('{{}}', {CLAIMED}, 1000000, 60, 0, 0);
 SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables WHERE relname = 'staged_bodies'
 """  # noqa: S608
+PACKED: Final = 128
+RECORD_PACK: Final = f"""
+SELECT announce_pack('p', 60);
+SELECT record_pack('p', array_agg(n::bigint), array_agg('k' || n), array_agg('p/' || n), NULL, 60)
+  FROM generate_series({PACKED}, 1, -1) AS n;
+SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables WHERE relname = 'bodies'
+"""  # noqa: S608
 
 
 class PlanTests(DatabaseTests):
@@ -237,3 +244,11 @@ class QueueTests(DatabaseTests):
         self.sql(BURST)
         [(read,)] = self.sql(CLAIM)
         self.assertLessEqual(read, 4 * CLAIMED)
+
+    @long_test
+    async def test_recording_a_pack_reads_only_its_bodies_after_a_burst_of_mail(self) -> None:
+        self.sql(BURST)
+        self.sql("UPDATE bodies SET stored = true; ANALYZE bodies; UPDATE bodies SET stored = false")
+        [(read,)] = self.sql(RECORD_PACK)
+        self.assertLessEqual(read, 3 * PACKED)
+        self.assertEqual(self.sql("SELECT count(*) FROM bodies WHERE stored AND object_key = 'p/' || id"), [(PACKED,)])

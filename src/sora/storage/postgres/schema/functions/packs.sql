@@ -10,7 +10,7 @@ COMMENT ON FUNCTION announce_pack IS
 
 CREATE OR REPLACE FUNCTION record_pack(
     pack text, moved bigint[], befores text[], afters text[], left_pack text, patience double precision
-) RETURNS integer LANGUAGE plpgsql AS $$
+) RETURNS integer LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     there bigint[];
 BEGIN
@@ -22,10 +22,12 @@ BEGIN
         INSERT INTO discarded_objects (object_key) SELECT pack WHERE NOT has_packed_bodies(pack) ON CONFLICT DO NOTHING;
         RETURN 0;
     END IF;
+    -- Arrays instead of a join: nearly all bodies are stored when the table is analysed, so the planner would compare each
+    -- waiting body with each member of the pack.
     WITH placed AS (
-        UPDATE bodies AS b SET stored = true, object_key = u.after
-          FROM unnest(moved, befores, afters) AS u (id, before, after)
-         WHERE b.id = u.id AND b.object_key = u.before AND b.stored = (left_pack IS NOT NULL)
+        UPDATE bodies AS b SET stored = true, object_key = afters[array_position(moved, b.id)]
+         WHERE b.id = ANY (moved) AND b.object_key = befores[array_position(moved, b.id)]
+           AND b.stored = (left_pack IS NOT NULL)
         RETURNING b.id
     )
     SELECT array_agg(placed.id) INTO there FROM placed;
