@@ -1,14 +1,12 @@
 """Counts the instructions of running processes with Valgrind's callgrind, which needs no counters of the processor."""
 
 import re
-import shutil
 import subprocess
 from collections import Counter
 from collections.abc import Iterable
 from pathlib import Path
 
 _COMMAND_TIMEOUT = 60
-_FIND_TOOL = ("valgrind", "--quiet", "--tool=callgrind", "sh", "-c", "readlink /proc/$$/exe; true")
 _DUMP = re.compile(rb"^pid: (\d+)$.*^totals: (\d+)$", re.MULTILINE | re.DOTALL)
 
 
@@ -22,18 +20,14 @@ class Callgrind:
         # PostgreSQL runs under an account of its own.
         directory.chmod(0o1777)
 
-    def make_launcher(self, process_name: str) -> list[str]:
+    def make_launcher(self) -> list[str]:
         """Return the words that stand before a program's command. It starts without being counted."""
-        # A process is named after its file, and sora finds PostgreSQL by that name.
-        tool = self._directory / process_name
-        tool.symlink_to(subprocess.check_output(_FIND_TOOL, cwd=self._directory, text=True).strip())  # noqa: S603
         options = f"--quiet --trace-children=yes --instr-atstart=no {self._pipes}"
         # sora's helpers with this argument change their account, and could then no longer write their counts.
         options += " --trace-children-skip-by-arg=-IS"
         # Not as arguments, because sora's processes overwrite these with their names.
         variable = f"VALGRIND_OPTS={options} --callgrind-out-file={self._directory}/dump.%p"
-        valgrind = f"VALGRIND_LAUNCHER={shutil.which('valgrind')}"
-        return ["env", variable, valgrind, "PYTHONHASHSEED=0", str(tool), "--tool=callgrind"]
+        return ["env", variable, "PYTHONHASHSEED=0", "valgrind", "--tool=callgrind"]
 
     def start_counting(self, pids: Iterable[int]) -> None:
         """Count from now on, also in the processes that these fork."""

@@ -1,7 +1,7 @@
 """sora and its PostgreSQL under callgrind, with later work that runs in a fixed order.
 
 Counting slows the server down about fifty times, but not its timers. Left alone, it would store a varying number of
-journal segments, and close and reopen connections to the database.
+journal segments and text packs, and close and reopen connections to the database.
 """
 
 import contextlib
@@ -10,23 +10,21 @@ import shlex
 import signal
 import subprocess
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
+
+import toml
 
 from bench.callgrind import Callgrind
 from bench.processes import ProcessTree
 from bench.servers.server import ServerUnavailable
-from bench.servers.sora import SoraServer
+from bench.servers.sora import SoraServer, wait_for_work
 from bench.servers.sora_database import SoraDatabase
 
 GROUPS = ("worker", "jobs", "parent", "PostgreSQL")
 TIMEOUT = 600.0
-_DATABASE_SETTINGS = """
-[database]
-hosts = ["{socket_directory}"]
-max_conn_idle_time = "1h"
-connect_timeout = "1m"
-"""
+_DATABASE_SETTINGS = {"max_conn_idle_time": "1h", "connect_timeout": "1m"}
+_LEASE_SECONDS = 3_600
 
 Counts = dict[str, float]
 """Instructions, by the group of processes."""
@@ -47,14 +45,17 @@ class CountedSoraServer(SoraServer):
 
     def restart_under_callgrind(self) -> None:
         """Restart without autovacuum, which would come at random moments."""
+        self.settle()
+        settings = toml.loads(self._settings)
         with self.open_database() as database:
             database.execute("ALTER SYSTEM SET autovacuum = off")
             database.execute("VACUUM ANALYZE")
-            self._settings += _DATABASE_SETTINGS.format(socket_directory=database.socket_directory)
+            settings.setdefault("database", {}).update(_DATABASE_SETTINGS, hosts=[database.socket_directory])
+        self._settings = toml.dumps(settings)
         self.stop()
-        self.launcher = self._callgrind.make_launcher("twistd")
+        self.launcher = self._callgrind.make_launcher()
         last_command = next(self.state.rglob("postmaster.opts"))
-        command = [*self._callgrind.make_launcher("postgres"), *shlex.split(last_command.read_text("utf-8"))]
+        command = [*self.launcher, *shlex.split(last_command.read_text("utf-8"))]
         self._postgres = subprocess.Popen(  # noqa: S603  our own arguments
             command, user=last_command.owner(), group=last_command.group(), cwd="/", stderr=subprocess.DEVNULL
         )
@@ -97,21 +98,23 @@ class CountedSoraServer(SoraServer):
     @contextlib.contextmanager
     def run_burst(self) -> Iterator[None]:
         """Pause the jobs while a client works. Then wait for the upload, a segment, the text pack and its segment."""
+        self._database.take_lease("text-packs", _LEASE_SECONDS)
         with self._gather_segment():
             with self.pause_process("sora jobs"):
                 yield
-            _wait_for_work(self._database.count_staged_bodies, "its uploads")
-            _wait_for_work(self._database.count_unassigned_texts, "looking at new texts")
+            wait_for_work(self._database.count_staged_bodies, "uploads")
         with self._gather_segment():
-            _wait_for_work(self._database.make_texts_due, "its text packs")
+            # A burst has enough texts for a pack, so they are due at once.
+            self._database.take_lease("text-packs", 0)
+            wait_for_work(self._database.count_waiting_texts, "text packs")
 
     @contextlib.contextmanager
     def _gather_segment(self) -> Iterator[None]:
-        """Let all changes of a block go into one segment, by taking the journal's lease as another node would."""
-        self._database.take_journal_lease(3_600)
+        """Let all changes of a block go into one segment."""
+        self._database.take_lease("journal", _LEASE_SECONDS)
         yield
-        if self._database.take_journal_lease(0):
-            _wait_for_work(self._database.count_journal_notes, "a segment of the journal")
+        if self._database.take_lease("journal", 0):
+            wait_for_work(self._database.count_journal_notes, "journal segment")
 
     def _list_processes(self) -> dict[int, str]:
         assert self._postgres is not None  # noqa: S101  for the type
@@ -130,11 +133,3 @@ def find_group(command_line: bytes) -> str | None:
     if program != b"sora":
         return "parent" if b"--nodaemon" in command_line else None
     return next((group for group in ("worker", "jobs") if role.startswith(group.encode())), None)
-
-
-def _wait_for_work(count_remaining: Callable[[], int], name: str) -> None:
-    deadline = time.monotonic() + TIMEOUT
-    while count_remaining():
-        if time.monotonic() > deadline:
-            raise ServerUnavailable(f"sora has not finished {name}")
-        time.sleep(1)

@@ -8,6 +8,7 @@ import subprocess
 import sys
 import time
 import urllib.request
+from collections.abc import Callable
 from pathlib import Path
 
 from bench.machine import measure_disk_usage
@@ -52,6 +53,15 @@ addr = "{host}:{jmap}"
 [servers.metrics]
 addr = "{host}:{metrics}"
 """
+
+
+def wait_for_work(count_remaining: Callable[[], int], name: str) -> None:
+    """Wait until nothing remains of some later work. Raises `ServerUnavailable`."""
+    deadline = time.monotonic() + _SETTLE_TIMEOUT
+    while count_remaining():
+        if time.monotonic() > deadline:
+            raise ServerUnavailable(f"sora has not finished its {name}")
+        time.sleep(0.25)
 
 
 class SoraServer(Server):
@@ -169,12 +179,8 @@ class SoraServer(Server):
 
     def settle(self) -> None:
         """Wait until all bodies are uploaded and their search texts are packed, which would otherwise take hours."""
-        deadline = time.monotonic() + _SETTLE_TIMEOUT
         with self.open_database() as database:
-            while database.count_staged_bodies() + database.make_texts_due():
-                if time.monotonic() > deadline:
-                    raise ServerUnavailable("sora has not moved its mail to the object store")
-                time.sleep(0.25)
+            wait_for_work(lambda: database.count_staged_bodies() + database.make_texts_due(), "uploads and text packs")
 
     def measure_stored_octets(self) -> dict[str, int]:
         """Return the sizes of all tables with their indexes, and of the objects. The WAL and caches do not count."""

@@ -18,11 +18,8 @@ _MAKE_TEXTS_DUE = """
 WITH due AS (UPDATE waiting_texts SET due_at = now() WHERE due_at > now() RETURNING pg_notify('sora', '0:0:-8'))
 SELECT count(*) FROM waiting_texts
 """
-_UNASSIGNED_TEXTS = "SELECT count(*) FROM waiting_texts WHERE account_id IS NULL"
 _WAITING_ATTACHMENTS = "SELECT count(*) FROM bodies WHERE attachments = 1"
-_TAKE_JOURNAL_LEASE = """
-UPDATE leases SET turn = turn + 1, until = now() + interval '{:d}s' WHERE name = 'journal' RETURNING turn
-"""
+_TAKE_LEASE = "UPDATE leases SET turn = turn + 1, until = now() + interval '{:d}s' WHERE name = '{}' RETURNING turn"
 ROWS_READ = """
 SELECT t.relname, t.seq_tup_read
        + (SELECT coalesce(sum(i.idx_tup_read), 0)::bigint FROM pg_stat_user_indexes AS i WHERE i.relid = t.relid)
@@ -70,9 +67,9 @@ class SoraDatabase:
         """End the delay of the search texts that wait for a text pack; return how many wait."""
         return int(self._query(_MAKE_TEXTS_DUE)[0][0])
 
-    def count_unassigned_texts(self) -> int:
-        """Return the number of search texts that the job for text packs has not seen yet."""
-        return int(self._query(_UNASSIGNED_TEXTS)[0][0])
+    def count_waiting_texts(self) -> int:
+        """Return the number of search texts that wait for a text pack."""
+        return int(self._query("SELECT count(*) FROM waiting_texts")[0][0])
 
     def count_waiting_attachments(self) -> int:
         """Return the number of bodies whose attachments have not been read yet."""
@@ -82,9 +79,9 @@ class SoraDatabase:
         """Return the number of changes that wait for a segment."""
         return int(self._query("SELECT count(noted_at) FROM journal_notes")[0][0])
 
-    def take_journal_lease(self, seconds: int) -> bool:
-        """Keep the server from storing segments for so long from now; return False if it has never stored one."""
-        return bool(self._query(_TAKE_JOURNAL_LEASE.format(seconds)))
+    def take_lease(self, job: str, seconds: int) -> bool:
+        """Keep a job from working for so long from now, as another node would; return False if it has never worked."""
+        return bool(self._query(_TAKE_LEASE.format(seconds, job)))
 
     def count_rows_read(self) -> Counter[str]:
         """Return the rows that were read so far, by table. Those of the last ten seconds may be missing."""
