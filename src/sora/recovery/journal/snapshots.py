@@ -342,10 +342,12 @@ class SnapshotReader:
         """Add the noted keys and their rows, and return the fields of the header that describe them."""
         noted, expired = self._snapshot.noted, {}
         tables = [table for table in self._snapshot.tables if table.name in noted]
+        # The planner would scan a table that it believes to be small, once for each key.
+        cursor.execute("SET LOCAL enable_seqscan = off")
         for table in tables:
             keys = table.select_noted_keys()
             sink.copy_rows(cursor, BlockKind.KEYS, table.name, keys)
-            # `OFFSET 0` makes the planner look up each key, however small it believes the table to be.
+            # `OFFSET 0` makes the planner look up each key, instead of joining the whole table.
             matches = f"({table.key_values}) = ({', '.join(f'k.{name}' for name in table.key_names)})"
             rows = (
                 f"(SELECT r.* FROM ({keys}) AS k, LATERAL (SELECT * FROM {table.name} WHERE {matches} OFFSET 0) AS r)"
