@@ -5,6 +5,7 @@ import json
 import resource
 import signal
 import sys
+import tomllib
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -44,6 +45,7 @@ _RATIO_DIFFERENCE_MAX = 0.10
 """The share by which the ratios of complete runs may differ."""
 _OPEN_FILES = 20_000
 _SYNC_MS_MAX = 1_000
+_COUNTING_OPTIONS = ("instructions", "only", "settings", "checkout", "json")
 
 
 def _parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
@@ -82,16 +84,35 @@ def _parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
         metavar="URL",
         help="use http://HOST:PORT/BUCKET, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (default: one in memory)",
     )
-    distance.add_argument("--checkout", type=Path, metavar="DIR", help="measure the sora in DIR/.venv")
+    distance.add_argument(
+        "--checkout", type=lambda name: Path(name).absolute(), metavar="DIR", help="measure the sora in DIR/.venv"
+    )
     installation = parser.add_argument_group("the settings of the guides")
     installation.add_argument("--installation", action="store_true", help="measure this; with --workers and --checkout")
     installation.add_argument("--mbox", type=Path, metavar="FILE", help="the stored mail (default: 12 MB, generated)")
     counts = parser.add_argument_group("the instructions of store, append, deliver and phone")
     counts.add_argument("--instructions", action="store_true", help="count them; with --only, --settings, --checkout")
     options = parser.parse_args(arguments)
+    _check_options(parser, options)
+    return options
+
+
+def _check_options(parser: argparse.ArgumentParser, options: argparse.Namespace) -> None:
+    """Refuse mistakes before a run of many minutes."""
     if not 0 <= options.sync_ms <= _SYNC_MS_MAX:
         parser.error(f"--sync-ms must be from 0 to {_SYNC_MS_MAX}")
-    return options
+    for name, value in vars(options).items():
+        if options.instructions and name not in _COUNTING_OPTIONS and value != parser.get_default(name):
+            parser.error(f"--{name.replace('_', '-')} does not apply to --instructions")
+    if options.checkout is not None and not (options.checkout / ".venv/bin/python").exists():
+        parser.error(f"{options.checkout} has no .venv; run `make venv` there")
+    if options.json is not None and not options.json.parent.is_dir():
+        parser.error(f"--json: {options.json.parent} is not a directory")
+    if options.settings is not None:
+        try:
+            tomllib.loads(options.settings.read_text("utf-8"))
+        except (OSError, ValueError) as error:
+            parser.error(f"cannot read {options.settings}: {error}")
 
 
 def _select_workloads(patterns: Sequence[str] | None) -> list[str]:

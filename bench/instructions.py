@@ -111,7 +111,7 @@ def _count_operations(server: CountedSoraServer, measurement: Measurement, names
 
 def run_instruction_count(options: argparse.Namespace) -> int:
     """Print the thousands of instructions of each operation."""
-    names = options.only or list(_OPERATIONS)
+    names = list(dict.fromkeys(options.only or _OPERATIONS))
     if unknown := [name for name in names if name not in _OPERATIONS]:
         raise SystemExit(f"unknown operation {unknown[0]}; choose from {', '.join(_OPERATIONS)}")
     if shutil.which("valgrind") is None:

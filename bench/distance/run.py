@@ -42,8 +42,6 @@ def run_distance_benchmark(options: argparse.Namespace) -> int:
     if options.list:
         sys.stdout.writelines(f"{name}\n" for name in names)
         return 0
-    if options.checkout is not None and not (options.checkout / ".venv/bin/python").exists():
-        raise SystemExit(f"{options.checkout} has no .venv; run `make venv` there")
     facts = describe_machine() | {"messages": message_count, "sealing": options.sealing, "s3": options.s3 or "memory"}
     results: dict[str, RowFigures] = {}
     try:
@@ -72,7 +70,6 @@ def _measure_rows(
 ) -> str:
     """Add the figures of each row that succeeds to `results`; return the version of sora."""
     bucket = options.s3 and parse_bucket_url(options.s3)
-    checkout = options.checkout and options.checkout.absolute()
     settings = make_sealing_settings() * options.sealing + (options.settings.read_text() if options.settings else "")
     with tempfile.TemporaryDirectory(prefix="mail-bench-", ignore_cleanup_errors=True) as temporary:
         root = Path(temporary)
@@ -81,7 +78,7 @@ def _measure_rows(
         if distant_names := [name for name in names if name != "later-cpu"]:
             with (
                 start_stores(root, bucket) as stores,
-                _run(DistantSora(root / "far", stores, settings, checkout)) as server,
+                _run(DistantSora(root / "far", stores, settings, options.checkout)) as server,
             ):
                 inboxes = [reading_rows[name].inbox for name in names if name in reading_rows]
                 inboxes += (background.SYNCED_INBOX, background.OTHER_INBOX) * ("behind-sync" in names)
@@ -97,7 +94,7 @@ def _measure_rows(
                 for name in distant_names:
                     results |= _measure_row(name, rows[name], server)
         if "later-cpu" in names:
-            with _run(SoraServer(root / "near", settings, options.workers, checkout)) as server:
+            with _run(SoraServer(root / "near", settings, options.workers, options.checkout)) as server:
                 results |= _measure_row("later-cpu", background.measure_later_cpu, server)
     return server.version
 

@@ -10,6 +10,7 @@ import shlex
 import signal
 import subprocess
 import time
+import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -46,7 +47,7 @@ class CountedSoraServer(SoraServer):
     def restart_under_callgrind(self) -> None:
         """Restart without autovacuum, which would come at random moments."""
         self.settle()
-        settings = toml.loads(self._settings)
+        settings = tomllib.loads(self._settings)
         with self.open_database() as database:
             database.execute("ALTER SYSTEM SET autovacuum = off")
             database.execute("VACUUM ANALYZE")
