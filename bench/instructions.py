@@ -86,6 +86,17 @@ def _count_whole_minutes(server: CountedSoraServer, start: float) -> tuple[Count
     return server.collect_counts(), minutes
 
 
+def _count_idle_minute(server: CountedSoraServer) -> Counts:
+    """Return the lower counts of two minutes, because one of them may have a job that runs rarely."""
+    print_line("counting two idle minutes")
+    minutes = []
+    for _ in range(2):
+        start = time.monotonic()
+        server.collect_counts()
+        minutes.append(_count_whole_minutes(server, start)[0])
+    return {group: min(counts[group] for counts in minutes) for group in GROUPS}
+
+
 def _count_operations(server: CountedSoraServer, measurement: Measurement, names: list[str]) -> dict[str, Counts]:
     """Return the instructions of one operation of each kind."""
     results = {}
@@ -99,10 +110,7 @@ def _count_operations(server: CountedSoraServer, measurement: Measurement, names
             measurement.prepare([scripts])
         results[name] = _count_whole_minutes(server, start)
         measurement.close_connections()
-    print_line("counting an idle minute")
-    start = time.monotonic()
-    server.collect_counts()
-    idling, _ = _count_whole_minutes(server, start)
+    idling = _count_idle_minute(server)
     return {
         name: {group: max(0.0, counts[group] - idling[group] * minutes) / _OPERATIONS[name][1] for group in GROUPS}
         for name, (counts, minutes) in results.items()

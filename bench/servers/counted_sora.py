@@ -24,7 +24,8 @@ from bench.servers.sora_database import SoraDatabase
 
 GROUPS = ("worker", "jobs", "parent", "PostgreSQL")
 TIMEOUT = 600.0
-_DATABASE_SETTINGS = {"max_conn_idle_time": "1h", "connect_timeout": "1m"}
+_DATABASE_SETTINGS = {"max_conn_idle_time": "1h", "connect_timeout": "1m", "query_timeout": "1h", "max_connections": 2}
+"""The same connections serve from start to end, because a new one must plan each statement again."""
 _LEASE_SECONDS = 3_600
 
 Counts = dict[str, float]
