@@ -47,7 +47,8 @@ class KillingSink(SmtpSink):
 
     def reach_step(self, step: str) -> None:
         with self._lock:
-            if step != self.deadly:
+            # The previous message may still be answered after it has arrived. Each has its step as its subject.
+            if step != self.deadly or (step == "answered" and not self.subjects[step]):
                 return
             self.deadly = ""
         self._kill()
@@ -88,6 +89,8 @@ class RelayTests(unittest.SynchronousTestCase):
             sink.deadly = step
             wait_until(lambda step=step: try_delivery(lab, account, step), "a delivery", timeout=120)
             self.assertTrue(dead.wait(120), step)
+            # Until the killed server has ended, its ports would pass for those of the new one.
+            self.assertEqual(lab.stop(), -signal.SIGKILL)
             lab.start()
             wait_until(lambda step=step: sink.subjects[step], "the redirect", timeout=120)
         counts = dict(sink.subjects)
