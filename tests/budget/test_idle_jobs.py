@@ -34,6 +34,7 @@ class IdleJobTests(DatabaseTests):
 
     # With one connection, its statistics cover all statements.
     pool_max = 1
+    needs_new_database = True
 
     async def _set_up(self) -> None:
         await super()._set_up()

@@ -45,6 +45,8 @@ LATER_JOBS: Final = ("upload", "catalogue", "backup")
 class InstallationTests(ServiceTests):
     """The test runs the rounds of the jobs itself, so that no count depends on time."""
 
+    needs_new_database = True
+
     async def _set_up(self) -> None:
         await super()._set_up()
         self.jobs: dict[str, BackgroundWorker] = {}

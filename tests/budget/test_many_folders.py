@@ -43,6 +43,7 @@ class ManyFoldersTests(JmapBudgetTestCase):
     # With one connection, its statistics cover all statements.
     pool_max = 1
     reuses_connections = False
+    needs_new_database = True
 
     def add_folders(self, count: int) -> None:
         self.account = self.world.ids[USER]

@@ -16,7 +16,7 @@ from sora.core.ids import AccountId, BodyId, MailboxId, ModSeq, Uid
 from sora.core.uidset import UidSet
 from sora.storage.interfaces.model import Actor, FetchWant, FlagChange, MailboxByName, RetryCheck
 from tests.contract.mail import new_message
-from tests.integration.database import DatabaseTests, server
+from tests.integration.database import DatabaseTests
 from tests.support.long import long_test
 
 ACCOUNTS: Final = 1_000
@@ -77,10 +77,9 @@ class PlanTests(DatabaseTests):
 
     # With one connection, its statistics cover all statements.
     pool_max = 1
+    needs_new_database = True
 
     async def _set_up(self) -> None:
-        # Connections report their statistics late, so no other one may have unreported scans of this database.
-        server().drop_recycled()
         await super()._set_up()
         fill = FILL.replace("{accounts}", str(ACCOUNTS)).replace("{per}", str(PER_MAILBOX)).replace("{{}}", "{}")
         self.load_rows(f"{fill} SELECT pg_stat_force_next_flush()")
@@ -230,10 +229,7 @@ class CheckConstraintTests(DatabaseTests):
 class QueueTests(DatabaseTests):
     """The upload queue, which is usually empty but long after a burst of mail."""
 
-    async def _set_up(self) -> None:
-        # The plan depends on the pages that earlier tests have left in the table and its index.
-        server().drop_recycled()
-        await super()._set_up()
+    needs_new_database = True
 
     @long_test
     async def test_upload_job_reads_few_rows_from_a_long_queue(self) -> None:

@@ -366,6 +366,8 @@ class DatabaseTests(unittest.TestCase):
     pool_max = 4
     reuses_connections = False
     """Whether the tests of a module share server processes, which is much quicker (`kept_connections.py`)."""
+    needs_new_database = False
+    """For counts of rows read: a reused database has dead index entries, other plans, and scans not yet reported."""
 
     def setUp(self) -> "Deferred[None]":
         """Create the database and start a store on it."""
@@ -374,6 +376,8 @@ class DatabaseTests(unittest.TestCase):
     async def _set_up(self) -> None:
         if self.reuses_connections:
             server().reuse_connections(self)
+        if self.needs_new_database:
+            server().drop_recycled()
         self.settings = await migrated(max_connections=self.pool_max)
         self.addCleanup(server().recycle, self.settings.name)
         self.board = ChangePage()
