@@ -24,8 +24,10 @@ CLONE: Final = f"/home/{USER}/a clone/sora"
 INSTALL: Final = "apt-get install -qq --no-install-recommends"
 FIRST_MAIL: Final = "python3 -m tests.ci.first_mail"
 DEBIAN_TOOLS: Final = "debootstrap debian-archive-keyring systemd-container"
+LDAP_PACKAGES: Final = "slapd gcc libc6-dev python3-dev libldap-dev libsasl2-dev"
+"""A directory server, and what builds python-ldap."""
 GUIDE_PACKAGES: Final = {
-    "docs": f"{DEBIAN_TOOLS} postfix postsrsd postgresql slapd dovecot-imapd nginx caddy curl",
+    "docs": f"{DEBIAN_TOOLS} {LDAP_PACKAGES} postfix postsrsd postgresql dovecot-imapd nginx caddy curl",
     "upgrade": DEBIAN_TOOLS,
     "image": f"{DEBIAN_TOOLS} {ENGINE_PACKAGES}",
 }
