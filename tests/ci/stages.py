@@ -24,7 +24,7 @@ CLONE: Final = f"/home/{USER}/a clone/sora"
 INSTALL: Final = "apt-get install -qq --no-install-recommends"
 FIRST_MAIL: Final = "python3 -m tests.ci.first_mail"
 DEBIAN_TOOLS: Final = "debootstrap debian-archive-keyring systemd-container"
-LDAP_PACKAGES: Final = "slapd gcc libc6-dev python3-dev libldap-dev libsasl2-dev"
+LDAP_PACKAGES: Final = f"slapd {NEEDS['python-ldap'].debian_packages}"
 """A directory server, and what builds python-ldap."""
 GUIDE_PACKAGES: Final = {
     "docs": f"{DEBIAN_TOOLS} {LDAP_PACKAGES} postfix postsrsd postgresql dovecot-imapd nginx caddy curl",
