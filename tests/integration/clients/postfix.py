@@ -70,13 +70,23 @@ def default(name: str) -> str:
     return run("postconf", "-d", "-h", name).stdout.strip()
 
 
+def remove_overridden_settings(main: str) -> str:
+    """Return a main.cf with only the last line for each setting.
+
+    Each daemon warns of a repeated setting at its start. postlogd sends that warning to its own socket, and waits
+    for ever if the other daemons have filled it (net.unix.max_dgram_qlen may be 10). Then all of Postfix hangs.
+    """
+    lines = {line.partition("=")[0].strip(): line for line in main.splitlines()}
+    return "".join(f"{line}\n" for line in lines.values())
+
+
 class Postfix:
     """A running Postfix instance."""
 
     def __init__(
         self, directory: Path, lmtp: int, port: int | None = None, *, main: str = "", master: str = ""
     ) -> None:
-        """`main` and `master` are appended to main.cf and master.cf."""
+        """`main` has settings that replace those of `MAIN`, one on each line. `master` is appended to master.cf."""
         require("postfix", "root")
         self.directory = directory
         # Postfix runs as its own users.
@@ -95,7 +105,7 @@ class Postfix:
         }
         for name in ("config", "queue", "data"):
             (directory / name).mkdir()
-        (self._config / "main.cf").write_text(MAIN.format(**values) + main)
+        (self._config / "main.cf").write_text(remove_overridden_settings(MAIN.format(**values) + main))
         (self._config / "master.cf").write_text(MASTER.format(port=self.port) + master)
         run("chown", owner, str(directory / "data"))
         self._process: subprocess.Popen[Any] | None = None
