@@ -1,13 +1,12 @@
 """A throw-away Postfix: all of it in one directory, on one unprivileged port, with sora as its LMTP transport."""
 
-import signal
 import subprocess
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from tests.support.needs import require
-from tests.support.programs import die_with_parent, environment, free_ports, run, wait_until_listening
+from tests.support.programs import TIMEOUT, environment, free_ports, run, wait_until_listening
 from tests.support.waiting import wait_until
 
 MAIN = """
@@ -121,20 +120,16 @@ class Postfix:
                 env=environment(self.directory),
                 cwd="/",
                 start_new_session=True,
-                preexec_fn=die_with_parent,  # noqa: PLW1509  calls nothing that takes a lock
             )
         wait_until_listening(self.port, self._process, self._output)
 
     def stop(self) -> None:
         """Stop it and wait for its end."""
         process, self._process = self._process, None
-        if process is not None:
-            process.send_signal(signal.SIGTERM)
-            try:
-                process.wait(20)
-            except subprocess.TimeoutExpired:
-                process.kill()
-                process.wait()
+        if process is not None and process.poll() is None:
+            # The process is a shell that waits for Postfix's master, and would not pass a signal on.
+            run("postfix", "-c", str(self._config), "abort")
+            process.wait(TIMEOUT)
 
     def outcomes(self, status: str) -> list[str]:
         """Return the log's lines on recipients with a status: `sent`, `deferred` or `bounced`."""
