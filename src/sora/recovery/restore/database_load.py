@@ -32,14 +32,20 @@ from sora.storage.postgres.maintenance.journal import REHEARSAL_KEY, UNFINISHED_
 from sora.storage.postgres.schema import definitions
 from sora.storage.postgres.schema.migrate import CREATE_VERSIONS, load_deltas
 
-# Objects that belong to an extension are not dropped.
+# Objects that belong to an extension are not dropped. All tables are locked first, which is much quicker than dropping
+# them, so that a running server has little time to take one and wait for another.
 _DROP_ALL: Final = """
 DO $$
 DECLARE
     one record;
 BEGIN
     FOR one IN
-        SELECT 1 AS turn, format('TABLE IF EXISTS %s', c.oid::regclass) AS what, c.oid, 'pg_class'::regclass AS class
+        SELECT 0 AS turn, format('TABLE %s', c.oid::regclass) AS what, c.oid, 'pg_class'::regclass AS class
+          FROM pg_class AS c
+         WHERE relkind IN ('r', 'p') AND NOT relispartition AND relnamespace = current_schema()::regnamespace
+           AND has_table_privilege(c.oid, 'TRUNCATE')
+        UNION ALL
+        SELECT 1, format('TABLE IF EXISTS %s', c.oid::regclass), c.oid, 'pg_class'::regclass
           FROM pg_class AS c WHERE relkind IN ('r', 'p') AND relnamespace = current_schema()::regnamespace
         UNION ALL
         SELECT 2, format('SEQUENCE IF EXISTS %s', c.oid::regclass), c.oid, 'pg_class'::regclass
@@ -50,15 +56,16 @@ BEGIN
         UNION ALL
         SELECT 4, format('TYPE IF EXISTS %s', t.oid::regtype), t.oid, 'pg_type'::regclass
           FROM pg_type AS t WHERE typtype IN ('e', 'd') AND typnamespace = current_schema()::regnamespace
-        ORDER BY 1
+        ORDER BY turn, oid
     LOOP
         IF NOT EXISTS (SELECT FROM pg_depend AS d
                         WHERE d.classid = one.class AND d.objid = one.oid AND d.deptype = 'e') THEN
-            EXECUTE 'DROP ' || one.what || ' CASCADE';
+            EXECUTE format(CASE one.turn WHEN 0 THEN 'LOCK %s' ELSE 'DROP %s CASCADE' END, one.what);
         END IF;
     END LOOP;
 END $$;
 """
+_DROP_ATTEMPTS: Final = 10
 _RAISE_GENERATIONS: Final = """
 UPDATE accounts SET disconnected_at = now(),
        sign_in_generation = greatest(sign_in_generation + 1, (extract(epoch FROM now()) * 1000000)::bigint)
@@ -227,18 +234,7 @@ class DumpLoader:
         with _explain_errors():
             run(_GRANTS)
             grants = self._cursor.fetchall()
-            run("SET client_min_messages = warning; SET lock_timeout = '10s'")
-            self._former_numbers = (
-                self._read_row(_READ_NUMBERS_IN_EPOCH) or self._read_row(_READ_NUMBERS) or self._former_numbers
-            )
-            (self._deleted_numbers,) = self._read_row(_READ_DELETED_NUMBERS) or (None,)
-            (self._former_epoch,) = self._read_row("SELECT number FROM database_epoch") or (0,)
-            (self._former_salt_key,) = self._read_row(READ_SALT_KEY) or (None,)
-            self._undone_changes.remember_tables()
-            (self._former_warnings,) = self._read_row(READ_WARNINGS) or ([],)
-            views = self._read_names(_VIEWS)
-            run(_DROP_ALL)
-            self._dropped_views = set(views) - set(self._read_names(_VIEWS)) - list_own_relations()
+            self._drop_tables()
             run(CREATE_VERSIONS + definitions.CREATE)
             for delta in load_deltas():
                 if delta.version <= version:
@@ -254,6 +250,29 @@ class DumpLoader:
                 # The rows of some accounts may refer to rows of others, which are not loaded.
                 unchecked = after.replace("; COMMENT ON CONSTRAINT", " NOT VALID; COMMENT ON CONSTRAINT", 1)
                 self._resumptions.append(after if self._only is None else unchecked)
+
+    def _drop_tables(self) -> None:
+        """Begin again after a deadlock: a server may be running, and its transactions lock tables in any order."""
+        for _ in range(_DROP_ATTEMPTS - 1):
+            try:
+                return self._read_and_drop_tables()
+            except psycopg2.errors.DeadlockDetected:
+                self._connection.rollback()
+        return self._read_and_drop_tables()
+
+    def _read_and_drop_tables(self) -> None:
+        self._cursor.execute("SET client_min_messages = warning; SET lock_timeout = '10s'")
+        self._former_numbers = (
+            self._read_row(_READ_NUMBERS_IN_EPOCH) or self._read_row(_READ_NUMBERS) or self._former_numbers
+        )
+        (self._deleted_numbers,) = self._read_row(_READ_DELETED_NUMBERS) or (None,)
+        (self._former_epoch,) = self._read_row("SELECT number FROM database_epoch") or (0,)
+        (self._former_salt_key,) = self._read_row(READ_SALT_KEY) or (None,)
+        self._undone_changes.remember_tables()
+        (self._former_warnings,) = self._read_row(READ_WARNINGS) or ([],)
+        views = self._read_names(_VIEWS)
+        self._cursor.execute(_DROP_ALL)
+        self._dropped_views = set(views) - set(self._read_names(_VIEWS)) - list_own_relations()
 
     def _read_names(self, statement: str) -> list[str]:
         self._cursor.execute(statement)
