@@ -149,9 +149,9 @@ class RecordedServer:
             {"name": "Notes"},
         )
         # A server writes the trace and the audit log with a delay, or when it stops.
-        stop_sora(self._process)
-        self._start_server()
+        self._restart_server()
         self._snapshot = RowSnapshot(database)
+        self._has_late_records = False
 
     def _find_deferred_message(self) -> int | None:
         queue = self._ask_as_operator("GET", "/relay/queue?status=pending")["messages"]
@@ -159,6 +159,17 @@ class RecordedServer:
 
     def _start_server(self) -> None:
         self._process = start_sora(self._folder / "sora.toml", self._folder / "log", ports=self._ports.values())
+
+    def _restart_server(self) -> None:
+        stop_sora(self._process)
+        self._start_server()
+
+    def _remove_late_records(self) -> None:
+        """Remove the trace that the server writes after the rows were put back. Its records depend on timing."""
+        if self._has_late_records:
+            self._restart_server()
+            self._snapshot.restore_rows()
+            self._has_late_records = False
 
     def _send_request(self, interface: str, method: str, path: str, headers: dict[str, str], body: Any) -> Any:
         return request((_HOST, self._ports[interface]), method, _BASES[interface] + path, headers, body)[:2]
@@ -186,6 +197,8 @@ class RecordedServer:
     def record_call(self, call: SampleCall, headers: dict[str, str]) -> dict[str, Any]:
         """Return the status and the fields of a call's answer and, after a change, the places of new messages."""
         values = json.loads(json.dumps(call.values).replace(MESSAGE_ID, self._message_id))
+        if call.action in ("trace_message", "messages trace"):
+            self._remove_late_records()
         if call.interface == "command":
             status, answer = self._run_command(call, values)
         else:
@@ -195,8 +208,7 @@ class RecordedServer:
             result["mail"] = self.trace_messages()
             if MESSAGE_ID in str(call.values):
                 # A server does not expect a removed message to return under its UID.
-                stop_sora(self._process)
-                self._start_server()
+                self._restart_server()
         return result
 
     def _call_operation(self, call: SampleCall, values: dict[str, Any], headers: dict[str, str]) -> tuple[int, Any]:
@@ -222,7 +234,7 @@ class RecordedServer:
                 words += [] if value is True else [str(value)]
         self._make_maildir()
         done = warm.run("sora-admin", *words, cwd=self._folder, expect=None)
-        # Lists have a line of JSON for each record. The trace may begin with late records of earlier calls.
+        # Lists have a line of JSON for each record.
         output = done.stdout.rstrip().rpartition("\n")[2] if done.stdout.startswith('{"') else done.stdout
         try:
             return done.returncode, json.loads(output)
@@ -251,6 +263,7 @@ class RecordedServer:
         queue = self._ask_as_operator("GET", f"/relay/queue?after={self._last_queued}")["messages"]
         places["the relay"] = [f"{one['reason']} to {one['recipient']}" for one in queue]
         self._snapshot.restore_rows()
+        self._has_late_records = True
         return {address: sorted(found) for address, found in places.items()}
 
 
