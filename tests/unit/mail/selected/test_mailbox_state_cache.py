@@ -312,6 +312,35 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         self.assertEqual(fixture.mailboxes.calls, [])
         self.assertEqual((list(mailbox.version.flags), mailbox.version.keywords), ([SEEN, 0], {1: ("Work",)}))
 
+    def test_late_result_of_a_store_does_not_bring_a_removed_message_back(self):
+        fixture = self.fixture
+        fixture.deliver(None, None)
+        mailbox, changer = fixture.open(), MessageChanger(fixture.messages)
+        fixture.messages.holding.add("store_flags")
+        storing = start(changer.store(mailbox, [FlagChange((2,), FlagChangeMode.ADD, SEEN, ())]))
+        fixture.get_result(changer.move(mailbox, [2], fixture.id("Junk"), fixture.actor))
+        fixture.messages.release()
+        self.successResultOf(storing)
+        self.assertEqual(list(mailbox.version.uids), [1])
+
+    def test_late_result_of_an_append_does_not_bring_a_removed_message_back(self):
+        fixture = self.fixture
+        mailbox = fixture.open()
+        (inserted,) = fixture.get_result(fixture.store.messages.insert([new_message(mailbox.row.id)]))
+        fixture.get_result(MessageChanger(fixture.messages).move(mailbox, [1], fixture.id("Junk"), fixture.actor))
+        came = PackedMessages(array("I", [inserted.uid]), array("B", [0]), array("Q", [inserted.modseq]), {})
+        fixture.get_result(mailbox.absorb_inserted(attrs.evolve(inserted, same_modseq=came)))
+        self.assertEqual(list(mailbox.version.uids), [])
+
+    def test_all_changes_of_one_call_are_applied_although_they_share_a_modseq(self):
+        fixture = self.fixture
+        fixture.deliver(None, None)
+        mailbox = fixture.open()
+        fixture.store.feed.is_muted = True
+        changes = [FlagChange((uid,), FlagChangeMode.ADD, bit, ()) for uid, bit in ((1, SEEN), (2, SEEN), (1, DELETED))]
+        fixture.get_result(MessageChanger(fixture.messages).store(mailbox, changes))
+        self.assertEqual(list(mailbox.version.flags), [SEEN | DELETED, SEEN])
+
     def test_open_mailbox_forgets_only_unused_keywords_at_the_limit(self):
         self.patch(limits, "KEYWORDS_MAX", 2)
         fixture = self.fixture
