@@ -14,7 +14,7 @@ from tests.property.examples import check_property
 
 ACTIONS = st.lists(
     st.tuples(
-        st.sampled_from(["arrive", "expunge", "flag", "allowed", "forbidden", "own", "own silent", "reread"]),
+        st.sampled_from(["arrive", "expunge", "flag", "allowed", "forbidden", "own", "own silent", "reread", "fetch"]),
         st.integers(0, 1_000),
         st.integers(1, 3),
         st.integers(0, 31),
@@ -98,7 +98,8 @@ class ViewFollower:
         self.list = list(server.version.uids)
         self.flags = {uid: server.mail[uid][0] for uid in self.list}
 
-    def apply_updates(self, expunges: ExpungePolicy) -> None:
+    def apply_updates(self, expunges: ExpungePolicy) -> set[int]:
+        """Follow the announcements; return the UIDs whose flags they name."""
         news = self.view.update(self.server.version, expunges)
         assert expunges is ExpungePolicy.ALLOWED or not news.expunged
         assert list(news.vanished) == sorted(self.list[number - 1] for number in news.expunged)
@@ -115,6 +116,7 @@ class ViewFollower:
             assert self.list[number - 1] == uid
             self.flags[uid] = self.view.flags(uid)
         assert bool(news) == bool(news.expunged or news.changed or news.exists or news.recent is not None)
+        return {uid for _, uid in news.changed}
 
     def store(self, uids, bits, *, silent):
         """Replace the flags of messages that the client knows, as STORE does."""
@@ -131,6 +133,22 @@ class ViewFollower:
         if not silent:
             assert [uid for _, uid in answered] == named
         self.apply_updates(ExpungePolicy.FORBIDDEN)
+
+    def fetch(self, since):
+        """Take the flags of the messages that changed after a MODSEQ, as FETCH with CHANGEDSINCE does."""
+        view, mail = self.view, self.server.mail
+        was_aligned = view.aligned_version is not None
+        view.take_flags(self.server.version)
+        assert list(view.uids) == self.list
+        assert view.aligned_version is not None or not was_aligned
+        changed = view.select_changed_since(view.select_messages(UidSet(((1, STAR),)), by_uid=False), since)
+        fetched = [uid for uid in changed.uids if uid in mail]
+        assert fetched == [uid for uid in self.list if uid in mail and mail[uid][1] > since]
+        for uid in self.list:
+            assert view.facts(uid)[:2] == mail[uid] if uid in mail else view.flags(uid) == self.flags[uid]
+        self.flags.update({uid: view.flags(uid) for uid in fetched})
+        view.record_fetch(view.find_unannounced_changes(changed))
+        assert self.apply_updates(ExpungePolicy.FORBIDDEN).isdisjoint(fetched)
 
     def check(self) -> None:
         view = self.view
@@ -163,6 +181,9 @@ class ViewModelTests(unittest.SynchronousTestCase):
                 server.flag(server.pick(at, count), bits)
             elif what == "reread":
                 server.reread()
+            elif what == "fetch":
+                client.fetch(max(server.modseq - bits, 0))
+                client.check()
             elif what in ("own", "own silent"):
                 client.store(server.pick(at, count), bits, silent=what == "own silent")
                 client.check()

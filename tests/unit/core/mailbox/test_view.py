@@ -53,6 +53,12 @@ class SetBackTests(unittest.SynchronousTestCase):
             self.assertTrue(view.update(after, ExpungePolicy.ALLOWED).must_end)
             self.assertEqual(view.uid_at(2), 3)
 
+    def test_flags_are_found_by_uid_after_a_message_has_returned(self):
+        before, back = version(1, 3), apply_changes(version(1, 2, 3), {3: SEEN})
+        view = SessionView(before, recent_from=9)
+        view.take_flags(before.replace(20, uids=back.uids, flags=back.flags, modseqs=back.modseqs, keywords={}))
+        self.assertEqual((view.flags(1), view.flags(3)), (0, SEEN))
+
 
 class MessageNumberTests(unittest.SynchronousTestCase):
     def resolved(self, view, *ranges, by_uid=True):
