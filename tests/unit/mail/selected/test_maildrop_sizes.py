@@ -31,6 +31,11 @@ class SizesTests(SynchronousTestCase):
         self.fixture.get_result(self.fixture.store.messages.remove(self.inbox, [1], self.fixture.actor))
         self.assertEqual((self.read_sizes(1, 2), self.read_sizes(2)), ([-1, 9], [9]))
 
+    def test_pop3_size_cache_has_the_size_of_a_message_that_was_hidden_from_the_last_session(self) -> None:
+        self.fixture.deliver(b"A: 1\r\n\r\n", b"A: 22\r\n\r\n", b"A: 333\r\n\r\n")
+        self.assertEqual((self.read_sizes(1, 3), self.read_sizes(1, 2, 3)), ([8, 10], [8, 9, 10]))
+        self.assertEqual((self.read_sizes(1, 2, 3), len(self.fixture.messages.calls)), ([8, 9, 10], 2))
+
     def test_number_of_message_sizes_cached_for_pop3_is_limited(self) -> None:
         for name in ("INBOX", "Sent"):
             self.fixture.deliver(*[b"A: %d\r\n\r\n" % n for n in range(3)], name=name)
