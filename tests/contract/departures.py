@@ -1,5 +1,7 @@
 """The contract of `Departures`."""
 
+from functools import partial
+
 from sora.core.flags import DELETED
 from sora.core.ids import AccountId, BodyId, EmailId, MailboxId, ModSeq
 from sora.storage.interfaces.departures import DepartedMessages
@@ -36,6 +38,22 @@ class DeparturesContract(StoreContract):
         await self.store.messages.expunge(self.inbox, None, self.actor)
         found = await self.list_departed(self.inbox, before)
         self.assertEqual(sorted(zip(found.uids, found.emails, strict=True)), list(zip(uids, emails, strict=True)))
+
+    async def test_destinations_of_a_moved_message_are_listed_by_email_and_by_thread(self) -> None:
+        uids = await self.fill(2)
+        moved, unmoved = [await self.fetch_row(uid, FetchWant.EMAIL | FetchWant.THREAD) for uid in uids]
+        since = {row.id: row.highest_modseq for row in (await self.read_row(), await self.read_row("Work"))}
+        await self.store.messages.move(self.inbox, uids[:1], self.work, self.actor)
+        find = partial(self.store.departures.list_destinations, self.account)
+        self.assertEqual(await find(since, [moved.email]), [self.work])
+        self.assertEqual(await find(since, [moved.thread], by_thread=True), [self.work])
+        self.assertEqual(await find(since, [unmoved.email]), [])
+        self.assertEqual(await find({}, [unmoved.email]), [self.inbox])
+
+    async def test_message_with_the_deleted_flag_has_no_destination(self) -> None:
+        (uid,) = await self.fill(1, flags=DELETED)
+        email = (await self.fetch_row(uid, FetchWant.EMAIL)).email
+        self.assertEqual(await self.store.departures.list_destinations(self.account, {}, [email]), [])
 
     async def test_deleting_a_mailbox_records_all_its_messages_as_removed(self) -> None:
         uids = await self.fill(2, self.work)

@@ -6,7 +6,8 @@ from typing import Any
 from twisted.internet.defer import Deferred, succeed
 
 from sora.core.ids import MailboxId
-from sora.storage.interfaces.model import Actor
+from sora.servers.jmap.calls.context import READINGS_MAX
+from sora.storage.interfaces.model import Actor, NewMailbox
 from tests.unit.servers.jmap.changing_case import RefusalTestCase
 from tests.unit.servers.jmap.submission.sending_case import SendingTestCase
 from tests.unit.servers.user_api.user_api_case import ANN
@@ -30,6 +31,50 @@ class InterferenceTestCase(RefusalTestCase):
             return function(*arguments, **named)
 
         patch = self.patch(owner, name, change_and_call)
+
+
+class MoveDuringReadingTests(InterferenceTestCase):
+    """The view has the target of a move from before it, and the source from after it."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.email_id = self.store_email()
+        self.thread_id = self.method("Email/get", properties=["threadId"])["list"][0]["threadId"]
+        self.state = self.method("Email/get", ids=[])["state"]
+
+    def move_during_readings(self, count: int) -> None:
+        """Move the Email just before its mailbox is read, to a new one that the reading does not know."""
+        views, names = self.jmap.views, ["INBOX", *(f"Box {number}" for number in range(count))]
+        read_version = views._read_version
+
+        def move_and_read(key: Any, row: Any) -> Any:
+            if len(names) > 1 and row.name == names[0]:
+                del names[0]
+                target = self.successResultOf(self.store.mailboxes.create(self.ids[ANN], NewMailbox(names[0])))
+                self.successResultOf(self.store.messages.move(row.id, [1], target.id, OTHER_CLIENT))
+            return read_version(key, row)
+
+        self.patch(views, "_read_version", move_and_read)
+
+    def list_changes(self, type: str) -> list[list[str]]:
+        answer = self.method(f"{type}/changes", sinceState=self.state)
+        return [answer[name] for name in ("created", "updated", "destroyed")]
+
+    def test_email_that_is_moved_during_three_readings_is_updated(self) -> None:
+        self.move_during_readings(3)
+        self.assertEqual(self.list_changes("Email"), [[], [self.email_id], []])
+
+    def test_thread_of_a_moved_email_is_updated(self) -> None:
+        self.move_during_readings(1)
+        self.assertEqual(self.list_changes("Thread"), [[], [self.thread_id], []])
+
+    def test_email_that_is_moved_during_three_readings_is_found(self) -> None:
+        self.move_during_readings(3)
+        self.assertEqual(self.method("Email/get", ids=[self.email_id], properties=["id"])["notFound"], [])
+
+    def test_changes_are_refused_if_an_email_is_moved_during_every_reading(self) -> None:
+        self.move_during_readings(READINGS_MAX + 1)
+        self.assertEqual(self.error("Email/changes", sinceState=self.state)["type"], "cannotCalculateChanges")
 
 
 class ConcurrentChangeTests(InterferenceTestCase):
