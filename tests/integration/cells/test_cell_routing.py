@@ -20,6 +20,7 @@ from sora.app.single_process import SingleProcessServer
 from sora.config.load import parse_configuration
 from sora.core.errors import Impossible
 from sora.storage.interfaces.deliveries import Delivery, DeliveryFate
+from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from tests.integration.cells.cells import CELL_HOSTS, CellTests
 from tests.integration.serving import RunningServer, in_thread
 from tests.support.long import long_test
@@ -151,6 +152,46 @@ class CellRoutingTests(CellTests):
         status, answer = await in_thread(self.call_api, *call)
         self.assertLess(status, 300, answer)
         return answer
+
+    async def read_targets(self, *addresses: str) -> list[list[str]]:
+        return [(await self.call_ok("GET", f"/forwards/{address}"))["targets"] for address in addresses]
+
+    @long_test
+    @returns_deferred
+    async def test_leaver_is_replaced_in_the_lists_of_another_cell_by_the_rules_of_its_own(self) -> None:
+        key = (await self.call_ok("POST", "/api-keys", {"name": "panel", "domain": "a.example"}))["key"]
+        bob, cy, orders, board = "bob@a.example", "cy@a.example", "orders@b.example", "board@b.example"
+        for address in (bob, cy):
+            await self.call_ok("POST", "/accounts", {"email": address, "password": PASSWORD})
+        for address, targets in ((orders, [ANN]), (board, [ANN, BEN, cy])):
+            await self.call_ok("PUT", f"/forwards/{address}", {"targets": targets})
+        await self.call_ok("POST", f"/accounts/{ANN}/leave", {"successor": bob, "pass_lists": True}, key)
+        self.assertEqual(await self.read_targets(orders, board), [[bob], [BEN, cy]])
+        self.assertEqual(await in_thread(self.deliver, orders), [250])
+        person = (await self.call_ok("GET", f"/accounts/{bob}"))["permanent_id"]
+        self.assertIn(person, str(self.sql("two", "SELECT member_ids FROM forwards")))
+        await self.call_ok("POST", f"/accounts/{cy}/leave", {"successor": bob, "pass_lists": True})
+        self.assertEqual(await self.read_targets(board), [[BEN, bob]])
+
+    @long_test
+    @returns_deferred
+    async def test_customers_alias_needs_a_domain_of_any_cell_and_a_rename_reaches_the_owners_forwards(self) -> None:
+        await self.cells.directory.place("one", domains=["c.example"])
+        kim = "kim@c.example"
+        await self.call_ok("POST", "/accounts", {"email": kim})
+        await self.call_ok("PATCH", "/organisations/c.example", {"is_customer": True})
+        for domain, status in (("new.example", 409), ("b.example", 200)):
+            self.assertEqual((await in_thread(self.call_api, "PUT", f"/accounts/{kim}/aliases/k@{domain}"))[0], status)
+        await self.call_ok("DELETE", f"/accounts/{kim}/aliases/k@b.example")
+        # The API enters no outside addresses without a relay.
+        for cell, address, target in (("one", ANN, BEN), ("one", kim, BEN), ("two", BEN, kim)):
+            accounts = (await self.cells.open_cell(cell)).store.accounts
+            forward = ForwardRow(targets=(ForwardTarget(target),))
+            await accounts.set_forward((await accounts.read_account(address)).id, forward)
+        for name in ("b", "c"):
+            await self.call_ok("POST", f"/domains/{name}.example/rename", {"main_domain": f"{name}2.example"})
+        targets = await self.read_targets(ANN, "kim@c2.example", "ben@b2.example")
+        self.assertEqual(targets, [["ben@b2.example"], [BEN], [kim]])
 
     def read_actions(self, key: str, query: str = "") -> list[str]:
         """Return the actions of the audit log, from pages of one event."""

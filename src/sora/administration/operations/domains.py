@@ -23,7 +23,8 @@ class RetiredDomain:
 async def retire_domain(caller: AdministrationCaller, command: OneDomain) -> RetiredDomain:
     """Remove what remains of a domain without accounts: its shared mailboxes, groups, links, aliases and rights.
 
-    So nothing passes between its former owner and the next one.
+    So nothing passes between its former owner and the next one. Its people become outside addresses in the forwards of
+    other domains, also those who were deleted long ago: remove these from the forwards first.
     """
     removed = await remove_domain(caller, command.domain)
     if lists := await release_members(caller, command.domain):

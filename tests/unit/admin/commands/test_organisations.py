@@ -82,3 +82,15 @@ class OrganisationCommandTests(CliTestCase):
             result = self.admin("accounts", "import", str(file), "--json", *options, "-c", str(self.config))
             self.assertEqual([line["line"] for line in json.loads(result.stdout)["not_taken"]], [3, 4, 5])
         self.assertNotIn("new.example", self.run_words("list"))
+
+    def test_import_and_its_dry_run_refuse_a_declared_customers_alias_in_an_unknown_domain(self) -> None:
+        self.run_words("set shop.example --status active")
+        self.run_words("set-default --owner customer")
+        self.create("zoe@other.example")
+        file = self.config.with_name("accounts")
+        rows = ("a@shop.example,a@other.example", "b@shop.example,b@new.example", "c@other.example,c@brand.example")
+        file.write_text("\n".join(("email,aliases", *rows)))
+        for options in (["--dry-run"], []):
+            result = self.admin("accounts", "import", str(file), "--json", *options, "-c", str(self.config))
+            [skipped] = json.loads(result.stdout)["not_taken"]
+            self.assertIn("domains link shop.example new.example", skipped["reason"])

@@ -137,10 +137,32 @@ class CustomerTests(OrganisationCase):
             ("PUT", f"/accounts/{ANN}/aliases/ann@other.example", None),
             ("PUT", f"/accounts/{ZOE}/aliases/*@firm.example", None),
             ("PATCH", f"/profiles/{ANN}", {"aliases": ["a@other.example"]}),
-            ("POST", "/accounts", {"email": "cy@firm.example", "aliases": ["cy@new.example"]}),
+            ("POST", "/accounts", {"email": "cy@firm.example", "aliases": ["cy@other.example"]}),
         ):
             self.assertIn("another owner", self.read_notice(*call))
         self.assertEqual(self.read_notice("PUT", f"/accounts/{ZOE}/aliases/zoe@third.example"), "")
+
+    def test_alias_of_a_declared_customer_begins_no_unknown_domain(self) -> None:
+        advice = "domains link firm.example new.example"
+        for call in (
+            ("PUT", f"/accounts/{ANN}/aliases/ann@new.example", None),
+            ("PATCH", f"/profiles/{ANN}", {"aliases": ["*@new.example"], "new_domain": True}),
+            ("POST", "/accounts", {"email": "cy@firm.example", "aliases": ["cy@new.example"]}),
+        ):
+            self.assertIn(advice, self.refused(409, *call)["detail"])
+        table = self.call_ok("POST", "/account-tables", {"table": "email,aliases\ncy@firm.example,cy@new.example"})
+        self.assertIn(advice, table["warnings"][0]["reason"])
+        self.refused(404, "GET", "/organisations/new.example")
+        self.call_ok("PUT", "/domains/firm.example/links/new.example")
+        self.add_alias(ANN, "ann@new.example")
+
+    def test_alias_of_a_customer_by_default_or_of_the_operator_begins_a_domain(self) -> None:
+        self.declare("other.example", is_customer=False)
+        self.call_ok("PUT", "/default-owner", {"is_customer": True})
+        self.create(KIM)
+        for address, domain in ((KIM, "new.example"), (ZOE, "brand.example")):
+            self.add_alias(address, f"info@{domain}")
+            self.assertTrue(self.is_served(domain))
 
     def test_alias_enters_no_prepared_customer_and_serves_no_domain_for_one(self) -> None:
         self.call_ok("POST", "/organisations", {"domain": "third.example"})

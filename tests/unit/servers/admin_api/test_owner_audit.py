@@ -31,6 +31,20 @@ class OwnerAuditTests(OrganisationCase):
         self.assertEqual(self.read_actions(key="firm"), ["create group", "delete account"])
         self.assertEqual(self.read_actions(key=self.key("brief", domain="firm.example")), [])
 
+    def test_record_names_the_account_of_the_call_although_its_address_passes_on_before_it_is_written(self) -> None:
+        queued: list[Any] = []
+        self.patch(self.store.audit_trail, "record_event", queued.append)
+        for path, address in (("/accounts", "cy@firm.example"), ("/profiles", "di@firm.example")):
+            self.call_ok("POST", path, {"email": address})
+            self.refused(409, "POST", f"/accounts/{address}/restore")
+            self.call_ok("DELETE", f"/accounts/{address}")
+            self.call_ok("DELETE", f"/accounts/{address}?purge=true")
+            self.add_alias(BOB, address)
+        written = len(self.read_events())
+        self.successResultOf(self.store.audit_trail.write_events(queued))
+        named = [event["email"] for event in self.read_events()[written:]]
+        self.assertEqual(named, [*["cy@firm.example"] * 4, BOB, *["di@firm.example"] * 4, BOB])
+
     def test_key_of_a_linked_domain_sees_only_its_own_log(self) -> None:
         self.call_ok("PUT", "/domains/other.example/links/firm.example")
         self.call_ok("PUT", "/groups/$sales@firm.example", key="firm")

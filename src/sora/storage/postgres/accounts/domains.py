@@ -21,7 +21,8 @@ SELECT o.id::text, ARRAY(SELECT domain FROM domains WHERE organisation_id = o.id
        o.state, o.max_accounts, o.max_recipients, o.strangers, o.contact,
        (SELECT bool_or(has_had_addresses IS NOT FALSE) FROM domains WHERE organisation_id = o.id)
            AND NOT has_addresses(o.id),
-       o.is_customer, ARRAY(SELECT domain FROM domains WHERE organisation_id = o.id AND is_prepared ORDER BY 1)
+       o.is_customer, ARRAY(SELECT domain FROM domains WHERE organisation_id = o.id AND is_prepared ORDER BY 1),
+       o.is_declared
   FROM find_organisation(%(name)s) AS o
 """)
 _PAGE: Final = SqlStatement("""
@@ -72,6 +73,7 @@ SET LOCAL sora.is_moving = on;
 SELECT set_owner(%(present)s, is_customer, is_declared) FROM find_organisation(%(former)s);
 SELECT pass_on_domain_settings(%(former)s, %(present)s)
 """
+_RENAME_TARGETS: Final = SqlStatement("SELECT rename_target_addresses(%(former)s, %(present)s, NULL)::text")
 _KEEP_OWNER: Final = SqlStatement("""
 UPDATE domains SET has_had_addresses = false
  WHERE organisation_id = %(id)s::text::uuid AND NOT has_addresses(organisation_id)
@@ -191,6 +193,10 @@ class PostgresDomainLinks(SqlStore):
     @returns_deferred
     async def pass_on_settings(self, former: str, present: str) -> None:
         await self._database.change(_FOLLOW_RENAME, {"former": former, "present": present})
+
+    @returns_deferred
+    async def rename_target_addresses(self, former: str, present: str) -> None:
+        await self._database.change(_RENAME_TARGETS, {"former": former, "present": present})
 
     @returns_deferred
     async def keep_owner(self, organisation: str) -> None:
