@@ -2,6 +2,8 @@
 
 import itertools
 import random
+from collections.abc import Callable
+from functools import partial
 from typing import Any
 from urllib.parse import unquote
 
@@ -24,11 +26,12 @@ class ModelOrganisation:
     is_customer: bool
     is_declared: bool = False
     is_locked: bool = False
+    has_strangers: bool = False
 
 
 @attrs.define(eq=False)
 class ModelDomain:
-    """A domain with the list `all`, and with `boss`, who succeeds each leaver."""
+    """A domain with the list `all`, and with the administrator `boss`."""
 
     name: str
     organisation: ModelOrganisation
@@ -45,7 +48,8 @@ class ModelPerson:
     local: str
     domain: ModelDomain
     account: Any
-    has_left: bool = False
+    successor: "ModelPerson | None" = None
+    """Set when the person leaves."""
 
     def __str__(self) -> str:
         return f"{self.local}@{self.domain.name}"
@@ -62,8 +66,9 @@ class OwnerModelTests(ForwardingCase):
         self.is_hoster = False
         for _ in range(4):
             self.add_domain()
+        self.link_or_unlink(self.domains[0])
         for domain in self.domains * 2:
-            self.enter_as_operator(domain)
+            self.enter_member(domain, self.domains)
 
     def call(self, method: str, path: str, body: Any = None, **given: Any) -> Any:
         self.history.append(f"{method} {path} {body} {given}")
@@ -80,42 +85,64 @@ class OwnerModelTests(ForwardingCase):
         for local in ("ann", "bo"):
             self.add_person(local, domain)
 
-    def add_person(self, local: str, domain: ModelDomain) -> None:
+    def add_person(self, local: str, domain: ModelDomain) -> ModelPerson:
         made = self.call("POST", "/accounts", {"email": f"{local}@{domain.name}"})
         self.people.append(ModelPerson(local, domain, made["account_id"]))
+        return self.people[-1]
 
     def choose_person(self, *domains: ModelDomain) -> ModelPerson:
-        return self.random.choice([one for one in self.people if one.domain in domains and not one.has_left])
+        return self.random.choice([one for one in self.people if one.domain in domains and not one.successor])
 
     def enter_member(self, domain: ModelDomain, administered: list[ModelDomain], **caller: Any) -> None:
         person, path = self.choose_person(*self.domains), f"/forwards/all@{domain.name}"
         shown = self.call("GET", path, **caller)["targets"]
         self.call("PUT", path, {"targets": [*shown, str(person)]}, **caller)
         if str(person) not in shown:
-            is_person = person.domain in administered and person.domain.owner is domain.owner
+            is_colleague = person.domain.organisation is domain.organisation and not domain.organisation.has_strangers
+            is_person = is_colleague or (person.domain in administered and person.domain.owner is domain.owner)
             domain.members.append(person if is_person else str(person))
 
-    def enter_as_operator(self, domain: ModelDomain) -> None:
-        self.enter_member(domain, self.domains)
+    def let_leave(self, domain: ModelDomain, administered: list[ModelDomain], **caller: Any) -> None:
+        people = [one for other in self.domains for one in other.members if one in self.people]
+        members = [one for one in people if isinstance(one, ModelPerson) and one.domain is domain]
+        person = self.random.choice(members) if members else self.choose_person(domain)
+        heir = self.add_person(f"p{next(self.numbers)}", domain)
+        passes_lists = self.random.random() < 0.7
+        self.call("POST", f"/accounts/{person}/leave", {"successor": str(heir), "pass_lists": passes_lists}, **caller)
+        person.successor = heir
+        for one in self.domains:
+            if person not in one.members:
+                continue
+            one.members = [member for member in one.members if str(member) != str(person)]
+            is_seen = one in administered and (not caller or one.owner is domain.owner)
+            if passes_lists and (is_seen or not one.members):
+                one.members.append(heir)
+            if not is_seen:
+                self.assertIn("lists that you cannot see", self.notice, self.history[-5:])
+                self.assertNotIn(one.name, self.notice)
 
-    def enter_with_key(self, domain: ModelDomain) -> None:
+    def act_as_operator(self, act: Callable[..., None], domain: ModelDomain) -> None:
+        act(domain, self.domains)
+
+    def act_with_key(self, act: Callable[..., None], domain: ModelDomain) -> None:
         name = f"key{next(self.numbers)}"
         key = self.call("POST", "/api-keys", {"name": name, "domain": domain.name})["key"]
         if not domain.organisation.is_locked:
-            self.enter_member(domain, [domain], key=key)
+            act(domain, [domain], key=key)
         if self.random.random() < 0.5:
             self.call("DELETE", f"/api-keys/{name}")
 
-    def enter_as_administrator(self, domain: ModelDomain) -> None:
+    def act_as_administrator(self, act: Callable[..., None], domain: ModelDomain) -> None:
         boss, domains = f"boss@{domain.name}", [domain, *self.random.sample(self.domains, self.random.randrange(3))]
         self.call("PUT", f"/administrators/{boss}", {"domains": [one.name for one in domains]})
         unlocked = [one for one in domains if not one.organisation.is_locked]
         if domain in unlocked:
-            self.enter_member(domain, unlocked, **self.api.sign_as(boss, domain.name))
+            act(domain, unlocked, **self.api.sign_as(boss, domain.name))
 
     def set_terms(self, domain: ModelDomain) -> None:
         is_locked = domain.organisation.is_locked = not domain.organisation.is_locked
-        terms = {"state": "locked" if is_locked else "active", "max_accounts": 500}
+        strangers = domain.organisation.has_strangers = self.random.random() < 0.3
+        terms = {"state": "locked" if is_locked else "active", "max_accounts": 500, "strangers": strangers}
         self.call("PATCH", f"/organisations/{domain.name}", terms)
 
     def declare_owner(self, domain: ModelDomain) -> None:
@@ -136,21 +163,12 @@ class OwnerModelTests(ForwardingCase):
         if sides[0] is sides[1]:
             self.call("DELETE", f"/domains/{domain.name}/links")
             domain.organisation = attrs.evolve(domain.organisation)
-        elif sides[0].is_locked == sides[1].is_locked:
+        elif len({(side.is_locked, side.has_strangers) for side in sides}) == 1:
             self.call("PUT", f"/domains/{domain.name}/links/{other.name}")
             joined = max(sides, key=lambda side: (side.is_customer, side.is_declared))
             for one in self.domains:
                 if one.organisation in sides:
                     one.organisation = joined
-
-    def let_leave(self, domain: ModelDomain) -> None:
-        person = self.choose_person(domain)
-        self.call("POST", f"/accounts/{person}/leave", {"successor": f"boss@{domain.name}"})
-        person.has_left = True
-        for one in self.domains:
-            if person in one.members:
-                one.members = [member for member in one.members if str(member) != str(person)]
-        self.add_person(f"p{next(self.numbers)}", domain)
 
     def rename_for_namesake(self, domain: ModelDomain) -> None:
         person = self.choose_person(domain)
@@ -171,6 +189,10 @@ class OwnerModelTests(ForwardingCase):
         domain.former_names.append(domain.name)
         domain.name = f"d{next(self.numbers)}.example"
         self.call("POST", f"/domains/{domain.former_names[-1]}/rename", {"main_domain": domain.name})
+        former, present = f"@{domain.former_names[-1]}", f"@{domain.name}"
+        for one in self.domains:
+            if one.owner is domain.owner:
+                one.members = [m.replace(former, present) if isinstance(m, str) else m for m in one.members]
 
     def remove_domain(self, domain: ModelDomain) -> None:
         self.add_domain()
@@ -198,10 +220,13 @@ class OwnerModelTests(ForwardingCase):
             is_foreign = isinstance(member, str) and not (holder and holder.domain.organisation is domain.organisation)
             if holder is None or (is_foreign and domain.organisation.is_locked):
                 relayed.add(str(member))
-            elif not holder.has_left:
+            elif holder.successor is None:
                 stored.add(str(holder))
             elif is_foreign:
-                stored |= {str(holder), f"boss@{holder.domain.name}"}
+                # A leaver keeps a copy, and passes the message on. A successor may have left or been deleted since.
+                while holder in self.people:
+                    stored.add(str(holder))
+                    holder = holder.successor
         return stored, relayed
 
     def check_list(self, domain: ModelDomain) -> None:
@@ -217,9 +242,13 @@ class OwnerModelTests(ForwardingCase):
     def check_random_steps(self, seed: int) -> None:
         self.start(seed)
         steps = [
-            *(self.enter_as_operator, self.enter_with_key, self.enter_as_administrator) * 2,
+            *(
+                partial(act_as, act)
+                for act_as in (self.act_as_operator, self.act_with_key, self.act_as_administrator)
+                for act in (self.enter_member, self.enter_member, self.let_leave)
+            ),
             *(self.set_terms, self.declare_owner, self.declare_default, self.link_or_unlink, self.link_or_unlink),
-            *(self.let_leave, self.rename_for_namesake, self.delete_for_namesake),
+            *(self.rename_for_namesake, self.delete_for_namesake),
             *(self.rename_domain, self.remove_domain),
         ]
         for step in self.random.choices(steps, k=STEPS):
