@@ -19,10 +19,11 @@ import attrs
 import click
 
 from sora.admin.audit_rules import UnrecordedOption
+from sora.core.control_characters import replace_control_characters
 
 T = TypeVar("T")
 _CONTROLS: Final = re.compile(
-    "[\x00-\x08\x0b-\x1f\x7f-\x9f\u200e\u200f\u202a-\u202e\u2028\u2029\u2066-\u2069\ud800-\udfff]"
+    "[\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u202a-\u202e\u2028\u2029\u2066-\u2069\ud800-\udfff]"
 )
 """Control characters (C0, C1) except tabs and line feeds, characters that change the direction of text,
 line and paragraph separators, and surrogates."""
@@ -38,7 +39,7 @@ _JSON_KEY: Final = "sora.admin.json"
 
 def make_visible(text: str) -> str:
     """Return text from other parties as one printable line, so that it cannot control the terminal."""
-    return "".join(character if character.isprintable() else " " for character in text)
+    return _CONTROLS.sub(" ", replace_control_characters(text))
 
 
 def _is_json_wanted() -> bool:
@@ -100,8 +101,9 @@ def measure_width(text: str) -> int:
     if text.isascii():
         return len(text)
     return sum(
-        0 if unicodedata.combining(character) else 2 if unicodedata.east_asian_width(character) in "WF" else 1
+        2 if unicodedata.east_asian_width(character) in "WF" else 1
         for character in text
+        if not unicodedata.combining(character) and unicodedata.category(character) != "Cf"
     )
 
 

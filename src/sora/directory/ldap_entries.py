@@ -223,7 +223,12 @@ def list_outside_members(
     """Return the address and the groups of those entries without an account that are enabled members with mail."""
     entries = [entry for entry in entries if entry.get_octets("mail") and not _is_disabled(entry, now)]
     memberships = zip(entries, find_groups(entries, groups), strict=True)
-    return [(clean_name(entry.get_text("mail")).lower(), own) for entry, own in memberships if own]
+    return [(_clean_address(entry.get_text("mail")), own) for entry, own in memberships if own]
+
+
+def _clean_address(text: str) -> str:
+    """Return an address in lower case, with spaces in place of invisible characters within it."""
+    return clean_name("".join(character if character.isprintable() else " " for character in text)).lower()
 
 
 def select_referrals(urls: Iterable[str]) -> frozenset[str]:

@@ -12,6 +12,7 @@ import attrs
 
 from sora.core.account_name import normalize_account_name, parse_new_address
 from sora.core.address import CATCH_ALL
+from sora.core.control_characters import replace_control_characters
 from sora.core.errors import AddressInvalid
 from sora.core.password_marker import make_marker
 from sora.core.units import parse_size
@@ -172,8 +173,8 @@ def list_spellings(addresses: Iterable[str]) -> list[str]:
 
 
 def clean_name(text: str) -> str:
-    """Return a person's name as one printable line."""
-    return "".join(character if character.isprintable() else " " for character in text[:NAME_MAX]).strip()
+    """Return a person's name as one line without control characters."""
+    return replace_control_characters(text[:NAME_MAX]).strip()
 
 
 def make_group_name(text: str) -> str | None:

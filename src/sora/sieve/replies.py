@@ -7,6 +7,7 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 
 import attrs
 
+from sora.core.control_characters import has_control_characters
 from sora.sieve.actions import FilingPlace, NotifyAction, VacationAction
 from sora.sieve.builder import ProgramBuilder
 from sora.sieve.filing import make_flags_reader, make_mailbox_reader
@@ -166,7 +167,7 @@ class Mailto:
 
 def parse_mailto(uri: str) -> Mailto | None:
     """Parse a URI; None if it is not a `mailto` with valid addresses."""
-    if not uri.isprintable():
+    if has_control_characters(uri):
         return None
     try:
         parts = urlsplit(uri)

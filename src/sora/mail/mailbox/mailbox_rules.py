@@ -1,11 +1,11 @@
 """The rules for mailboxes: their names, their special uses, and the mailboxes of a new account."""
 
-import unicodedata
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
 import attrs
 
+from sora.core.control_characters import has_control_characters
 from sora.core.errors import (
     LimitReached,
     MailboxExists,
@@ -63,7 +63,7 @@ def validate_mailbox_name(name: str) -> str:
         raise LimitReached(f"the mailbox name has more than {MAILBOX_DEPTH_MAX} levels")
     if "" in levels:
         raise MailboxNameInvalid("a level of the mailbox name is empty")
-    if any(unicodedata.category(character) in ("Cc", "Cs", "Zl", "Zp") for character in name):
+    if has_control_characters(name):
         raise MailboxNameInvalid("the mailbox name contains control characters")
     return name
 

@@ -11,6 +11,7 @@ import unicodedata
 from enum import Enum
 from typing import Final
 
+from sora.core.control_characters import replace_control_characters
 from sora.core.errors import MailboxNameInvalid
 from sora.protocols.imap import mailbox_name
 
@@ -39,10 +40,7 @@ def _decode_level(text: str) -> str:
             name = data.decode("latin-1")
     name = _ESCAPED.sub(lambda match: chr(int(match[1], 16)), name)
     # An escaped character may be the hierarchy separator, and mailbox names cannot contain control characters.
-    return "".join(
-        "_" if character == "/" or unicodedata.category(character) in ("Cc", "Cs", "Zl", "Zp") else character
-        for character in name
-    )
+    return replace_control_characters(name, "_").replace("/", "_")
 
 
 def decode_folder(path: str, layout: FolderLayout) -> str:

@@ -1,10 +1,10 @@
 """Maps mailboxes of another server to mailboxes of the account here."""
 
-import unicodedata
 from collections.abc import Mapping, Sequence
 
 import attrs
 
+from sora.core.control_characters import replace_control_characters
 from sora.core.errors import MailboxNameInvalid
 from sora.core.mailbox.names import INBOX
 from sora.mail.mailbox.mailbox_rules import SPECIAL_USES
@@ -77,7 +77,7 @@ def _split_name(remote: RemoteMailbox) -> list[str]:
 def decode_name(remote: RemoteMailbox) -> str:
     """Return the name of a mailbox with slashes between its levels, and without characters that names cannot have."""
     name = "/".join(level.replace("/", "_") for level in _split_name(remote) if level)
-    return "".join("_" if unicodedata.category(character) in ("Cc", "Zl", "Zp") else character for character in name)
+    return replace_control_characters(name, "_")
 
 
 def find_changed_name(remote: RemoteMailbox) -> str | None:

@@ -5,9 +5,9 @@ names are in Unicode NFC; `mailbox.names` has the other rules for canonical name
 """
 
 import re
-import unicodedata
 from binascii import Error, a2b_base64, b2a_base64
 
+from sora.core.control_characters import has_control_characters
 from sora.core.errors import MailboxNameInvalid
 from sora.core.text import normalize_text
 
@@ -30,13 +30,9 @@ def decode(name: bytes, *, utf8: bool = False) -> str:
     `utf8`: the client has enabled UTF-8, so that `&` has no special meaning (RFC 6855 3, RFC 9051 5.1).
     """
     text = decode_as_written(name, utf8=utf8)
-    if text.isascii():
-        if not text.isprintable():
-            raise MailboxNameInvalid("the mailbox name contains control characters")
-        return text
-    if any(unicodedata.category(character) in ("Cc", "Cs", "Zl", "Zp") for character in text):
+    if has_control_characters(text):
         raise MailboxNameInvalid("the mailbox name contains control characters")
-    return normalize_text("NFC", text)
+    return text if text.isascii() else normalize_text("NFC", text)
 
 
 def decode_as_written(name: bytes, *, utf8: bool = False) -> str:

@@ -114,7 +114,7 @@ class FactorCalls:
         is_unproven = user.session == REQUEST_SESSION or user.proof is SessionProof.PASSWORD
         try:
             if "passkey" in call.members:
-                answer, name = call.read("passkey", dict), call.read_text("name", "")[:NAME_MAX]
+                answer, name = call.read("passkey", dict), call.read_label("name")[:NAME_MAX]
                 factor = await self._factors.make_passkey(answer, _make_challenge(call, offer), name)
             else:
                 factor = await self._factors.make_totp(user.account, offer["secret"], call.read_text("code"))

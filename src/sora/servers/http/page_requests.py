@@ -7,6 +7,7 @@ from typing import Any, Final, Protocol, TypeVar
 
 import attrs
 
+from sora.core.control_characters import has_control_characters
 from sora.rest.problem import RequestProblem
 from sora.servers.http.exchange import HttpRequestData
 
@@ -64,10 +65,17 @@ class PageCall:
         return value
 
     def read_text(self, name: str, default: str | None = None) -> str:
-        """Return a member that is a text without control characters."""
+        """Return a member that is a printable text, such as a token or an address."""
         text = self.read(name, str, default)
         if not text.isprintable():
             raise RequestProblem(HTTPStatus.BAD_REQUEST, f"{name} has characters that cannot be printed")
+        return text
+
+    def read_label(self, name: str) -> str:
+        """Return an optional member that a person has written, in any language."""
+        text = self.read(name, str, "")
+        if has_control_characters(text):
+            raise RequestProblem(HTTPStatus.BAD_REQUEST, f"{name} has control characters")
         return text
 
     def read_page(self) -> tuple[str, str]:
