@@ -1,5 +1,7 @@
 """The rules for mailboxes: their names, their special uses, and the mailboxes of a new account."""
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
@@ -37,6 +39,7 @@ SPECIAL_USES: Final = frozenset(("\\Archive", "\\Drafts", "\\Junk", "\\Sent", "\
 
 The others describe virtual mailboxes, which sora does not have.
 """
+_DEFAULT_USES: Final = {mailbox.name: mailbox.special_use for mailbox in DEFAULT_MAILBOXES}
 
 
 @lru_cache(1_024)
@@ -66,6 +69,28 @@ def validate_mailbox_name(name: str) -> str:
     if has_control_characters(name):
         raise MailboxNameInvalid("the mailbox name contains control characters")
     return name
+
+
+@asynccontextmanager
+async def restore_default_use(mailboxes: "MailboxStore", account: AccountId, name: str) -> AsyncIterator[None]:
+    """If the block creates a default mailbox, as `name` or as its parent, give it its special use if that is free.
+
+    This is for what users create. Imports and restores bring their own special uses.
+    """
+    top = name.partition(SEPARATOR)[0]
+    use = _DEFAULT_USES.get(top)
+    if use is not None:
+        with suppress(NoSuchMailbox):
+            await mailboxes.find(account, top)
+            use = None
+    yield
+    if use is not None:
+        # An error of the store would end the caller's transaction, so ask first.
+        rows = (await mailboxes.read_latest_listing(account)).mailboxes
+        created = next((row for row in rows if row.name == top and row.special_use is None), None)
+        if created is not None and all(row.special_use != use for row in rows):
+            with suppress(NoSuchMailbox, SpecialUseTaken):
+                await mailboxes.set_special_use(created.id, use)
 
 
 async def find_or_create_mailbox(

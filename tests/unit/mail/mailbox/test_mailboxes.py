@@ -12,6 +12,7 @@ from sora.core.errors import (
     LimitReached,
     MailboxExists,
     MailboxNameInvalid,
+    SpecialUseTaken,
     StorageFull,
 )
 from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name, validate_mailbox_name
@@ -107,3 +108,56 @@ class UseCaseTests(unittest.SynchronousTestCase):
             for row in self.fixture.get_result(self.cases.list_mailboxes(self.fixture.account)).mailboxes
         }
         self.assertEqual((rows["INBOX"], rows["INBOX/old"]), (0, 1))
+
+
+class SpecialUseTests(unittest.SynchronousTestCase):
+    def setUp(self):
+        self.fixture = MailFixture(self)
+        self.account, self.done = self.fixture.account, self.fixture.get_result
+        self.mailboxes = self.fixture.store.mailboxes
+        self.cases = MailboxUseCases(self.mailboxes)
+
+    def find_holder(self, use):
+        rows = self.done(self.cases.list_mailboxes(self.account)).mailboxes
+        return next((row.name for row in rows if row.special_use == use), None)
+
+    def rename(self, old, new):
+        self.done(self.cases.rename(self.account, old, new, self.fixture.actor))
+
+    def delete(self, name):
+        self.done(self.cases.delete(self.account, name, self.fixture.actor))
+
+    def test_mailboxes_lose_their_uses_only_when_they_move_below_trash(self):
+        self.rename("Sent", "Archive/Sent")
+        self.rename("Junk", "Trashy/Junk")
+        self.rename("Trash", "Bin")
+        self.rename("Archive", "Bin/Old/Archive")
+        holders = [self.find_holder(use) for use in ("\\Archive", "\\Sent", "\\Junk", "\\Trash")]
+        self.assertEqual(holders, [None, None, "Trashy/Junk", "Bin"])
+
+    def test_mailbox_below_trash_cannot_get_a_use(self):
+        self.delete("Junk")
+        self.failureResultOf(start(self.cases.create(self.account, "Trash/a", special_use="\\Junk")), SpecialUseTaken)
+        row = self.done(self.cases.create(self.account, "Trash/a"))
+        self.failureResultOf(self.mailboxes.set_special_use(row.id, "\\Junk"), SpecialUseTaken)
+
+    def test_default_mailbox_that_is_created_again_gets_its_use(self):
+        for name, created in (("Trash", "Trash"), ("Archive", "Archive/2026")):
+            self.delete(name)
+            self.done(self.cases.create(self.account, created))
+            self.assertEqual(self.find_holder(f"\\{name}"), name)
+
+    def test_trash_that_a_rename_creates_gets_its_use_and_takes_that_of_its_child(self):
+        self.delete("Trash")
+        self.rename("Archive", "Trash/Archive")
+        self.assertEqual((self.find_holder("\\Trash"), self.find_holder("\\Archive")), ("Trash", None))
+
+    def test_default_name_gets_no_use_that_another_mailbox_has(self):
+        self.rename("Trash", "Bin")
+        self.done(self.cases.create(self.account, "Trash"))
+        self.assertEqual(self.find_holder("\\Trash"), "Bin")
+
+    def test_existing_mailbox_gets_no_use_from_a_new_child(self):
+        self.done(self.mailboxes.set_special_use(self.done(self.cases.find(self.account, "Archive")).id, None))
+        self.done(self.cases.create(self.account, "Archive/2026"))
+        self.assertIsNone(self.find_holder("\\Archive"))
