@@ -329,8 +329,8 @@ def _size(builder: ProgramBuilder, call: CommandCall) -> Test:
     if not call.has_option("than") or not isinstance(limit, int):
         builder.fail(call.node.at, "size is followed by :over or :under")
     if call.options["than"][0] == "over":
-        return lambda run: len(run.message.raw) > limit
-    return lambda run: len(run.message.raw) < limit
+        return lambda run: run.message.size > limit
+    return lambda run: run.message.size < limit
 
 
 _STRINGS: Final = (ArgumentKind.STRINGS, ArgumentKind.STRINGS)

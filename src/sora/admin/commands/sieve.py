@@ -193,7 +193,7 @@ def rename(invocation: Invocation, *, email: str, old: str, new: str) -> None:
 @reads_only()
 @sieve.command()
 @email_option
-@click.option("--from", "sender", default="", help="The envelope sender.")
+@click.option("--from", "sender", help="The envelope sender. A stored message names its own.")
 @click.option("--to", "recipient", help="The address it was sent to, if not the account's own.")
 @click.option(
     "--script", type=click.Path(path_type=Path, dir_okay=False), help="A script to use instead of the active one."
@@ -205,7 +205,7 @@ def explain(
     invocation: Invocation,
     *,
     email: str,
-    sender: str,
+    sender: str | None,
     recipient: str | None,
     script: Path | None,
     message: Any,
@@ -219,7 +219,7 @@ def explain(
     async def work(storage: CommandStorage, reactor: "Reactor") -> "ScriptResult | ScriptInvalid":
         from sora.app.processes.parsing_pool import ParsingPool
         from sora.app.wiring.services import ProcessServices
-        from sora.mail.filing_decision import ArrivalInfo
+        from sora.mail.delivery.trial_arrival import make_trial_arrival
 
         opened: Any = storage
         parsing = ParsingPool(reactor, configuration.parsing)
@@ -232,8 +232,16 @@ def explain(
             chain = await filer.programs.find_chain(_replace_script(recipient_row, text), text)
             if chain.invalid is not None:
                 return chain.invalid
-            arrival = ArrivalInfo(recipient=recipient_row, envelope_recipient=recipient or email, sender=sender)
-            return await filer.run_chain(chain, arrival, raw, traced=True, records_failures=False)
+            arrival, arrived = await make_trial_arrival(
+                storage.store.accounts,
+                recipient_row,
+                raw,
+                sender=sender,
+                to=recipient,
+                address=email,
+                hostname=services.hostname,
+            )
+            return await filer.run_chain(chain, arrival, arrived, traced=True, records_failures=False)
         finally:
             parsing.stop()
 

@@ -1,12 +1,13 @@
 """Writes the fields that a delivery puts in front of a message. Searches know only those in `TRACE_FIELDS`."""
 
 import itertools
+import re
 import secrets
 from collections.abc import Callable
 from datetime import datetime
 from email.utils import format_datetime
-from functools import lru_cache
-from typing import Final
+from functools import lru_cache, partial
+from typing import Final, NamedTuple
 
 from sora.mail.filing_decision import (
     DeliveryEnvelope,
@@ -15,6 +16,12 @@ from sora.mail.filing_decision import (
 
 TRACE_VALUE_MAX: Final = 900
 """Octets of an address in the trace header, whose lines have at most 998 (RFC 5322 2.1.1)."""
+_STORED_TRACE: Final = re.compile(
+    rb"Return-Path: <(.*)>\r?\nDelivered-To: (.*?)\r?\n(?:X-Original-To: (.*?)\r?\n)?"
+    rb"(Received: from .*\n\tby \S+ with (?:UTF8)?LMTP.*\n(?:\t.*\n)*)"
+)
+_STORED_TRACE_MAX: Final = 8_192
+_RECEIVED_FOR: Final = re.compile(rb"\tfor <([^<>]+)>")
 
 
 class ReceivedFieldWriter:
@@ -58,6 +65,28 @@ def write_trace_header(envelope: DeliveryEnvelope, target: DeliveryTarget, recei
     if target.original_recipient is not None:
         fields += f"X-Original-To: {_clean_header_value(target.original_recipient)}\r\n"
     return fields.encode("utf-8", "replace") + received, delivered_to
+
+
+class StoredTrace(NamedTuple):
+    """What the trace header of a stored message says about its delivery."""
+
+    sender: str
+    envelope_recipient: str
+    original_recipient: str | None
+    received: bytes
+
+
+def split_trace_header(raw: bytes) -> tuple[StoredTrace | None, bytes]:
+    """Return the trace header of a stored message, or None if it has none, and the message as it had arrived."""
+    match = _STORED_TRACE.match(raw, 0, _STORED_TRACE_MAX)
+    if match is None:
+        return None, raw
+    sender, recipient, original, received = match.groups()
+    if original is None and (written := _RECEIVED_FOR.search(received)):
+        recipient = written[1]
+    decode = partial(bytes.decode, errors="replace")
+    trace = StoredTrace(decode(sender), decode(recipient), None if original is None else decode(original), received)
+    return trace, raw[match.end() :]
 
 
 def _format_address_literal(peer: str) -> str:

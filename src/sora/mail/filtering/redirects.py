@@ -12,7 +12,7 @@ from sora.mail.filtering.automatic_messages import normalize_address
 from sora.mail.filtering.script_facts import make_remembered_key
 from sora.mail.passed_on import SUPPLIED_MARK
 from sora.sieve.actions import RedirectAction
-from sora.sieve.message import ScriptMessage
+from sora.sieve.message import ScriptMessage, read_field_name
 from sora.storage.interfaces.outbox import DsnOptions, NewOutgoing, OutgoingReason, RememberedKey
 from sora.storage.interfaces.scripts import ScriptStore
 
@@ -68,11 +68,11 @@ class RedirectRules:
         account: AccountId,
         sender: str,
         recipient: str,
-        received: bytes,
+        trace: bytes,
         written: str,
         is_supplied: bool,
     ) -> NewOutgoing:
-        """Return the message to send; `received` has the Received fields of this delivery.
+        """Return the message to send; it gets the Received fields of `trace`, the trace header of this delivery.
 
         `recipient` is the account's primary address, and `written` the address that the message came for.
         `is_supplied`: whether the gate must check its author (`passed_on.py`).
@@ -81,6 +81,8 @@ class RedirectRules:
         if recipient.startswith(f"{CATCH_ALL}@"):
             # Nobody writes to that address. The mark recognises a loop in its place.
             shown, hops = parse_recipient(written).full_address, f"{hops} {_make_catch_all_mark(recipient)}"
+        fields = ScriptMessage(trace).split_header()
+        received = b"".join(field for field in fields if read_field_name(field) == b"received")
         head = b"%bDelivered-To: %b\r\nX-Sora-Loop: %b\r\n" % (received, shown.encode(), hops.encode())
         by = None if action.by_time is None else f"{action.by_time};{action.by_mode}{'T' if action.by_trace else ''}"
         # If the script asks for reports, they go to its owner (RFC 6009 6.1 and 7.1).

@@ -55,5 +55,10 @@ async def find_shared_target(
     return target
 
 
+def describe_inbox_fallback(name: str, reason: object) -> str:
+    """Return what tells a user why a message is in INBOX instead of a shared mailbox."""
+    return f'a message for "{name}" was filed into INBOX: {reason}'
+
+
 def _permits_delivery(rights: Rights) -> bool:
     return not _DELIVERY_RIGHTS.isdisjoint(rights)

@@ -108,6 +108,21 @@ class RedirectTests(EventCase):
         self.assertEqual((len(self.queue()), self.flags()), (4, [DELETED, DELETED]))
 
 
+class TraceTests(EventCase):
+    """The script sees the header that the user sees."""
+
+    script = """require ["fileinto", "copy", "editheader"];
+        if address "delivered-to" "ann@example.org" {
+            fileinto :copy "INBOX"; addheader "X-A" "b"; fileinto :copy "INBOX";
+        }
+    """
+
+    def test_imapsieve_sees_the_trace_header_and_files_into_inbox_once(self) -> None:
+        self.copy(1)
+        self.done(self.world.events())
+        self.assertEqual(len(self.flags("INBOX")), 4)
+
+
 class NotifyTests(EventCase):
     """Notifications of a flag, as in the RFC's second example."""
 
