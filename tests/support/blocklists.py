@@ -18,6 +18,9 @@ LISTED_CLIENT: Final = "198.51.100.66"
 LISTED_DOMAIN: Final = "listed-example.com"
 GOOD_CLIENT: Final = "198.51.100.7"
 """The only client that may send for `strict-example.com`, which has `p=reject`, and `mild-example.com` (`p=none`)."""
+RELAYING_CLIENT: Final = "198.51.100.9"
+RELAYING_DOMAIN: Final = "relaying-example.net"
+"""Has a mailing list, forwards and a web site on that client."""
 ENTRIES: Final = {
     "2.0.0.127.zen.spamhaus.org": ["127.0.0.2", "127.0.0.4", "127.0.0.10"],
     "dbltest.com.dbl.spamhaus.org": ["127.0.1.2"],
@@ -31,6 +34,9 @@ _TEXTS: Final = {
     LISTED_DOMAIN: f"v=spf1 ip4:{LISTED_CLIENT} -all",
     "strict-example.com": f"v=spf1 ip4:{GOOD_CLIENT} -all",
     "mild-example.com": f"v=spf1 ip4:{GOOD_CLIENT} -all",
+    "cautious-example.com": f"v=spf1 ip4:{GOOD_CLIENT} ~all",
+    RELAYING_DOMAIN: f"v=spf1 ip4:{RELAYING_CLIENT} -all",
+    "_dmarc.cautious-example.com": "v=DMARC1; p=quarantine",
     "_dmarc.strict-example.com": "v=DMARC1; p=reject",
     "_dmarc.mild-example.com": "v=DMARC1; p=none",
 }

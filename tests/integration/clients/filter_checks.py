@@ -9,12 +9,14 @@ import sys
 import uuid
 from email.utils import formatdate
 from pathlib import Path
+from typing import Any
 from urllib.request import ProxyHandler, Request, build_opener
 
 from sora.host.setup import filter_resolver, host, spam_filter
 from sora.host.setup.files import TextFile
+from tests.integration.clients.hard_good_mail import HARD_GOOD_MAIL
 from tests.support import blocklists
-from tests.support.blocklists import GOOD_CLIENT, LISTED_CLIENT, LISTED_DOMAIN
+from tests.support.blocklists import GOOD_CLIENT, LISTED_CLIENT, LISTED_DOMAIN, RELAYING_CLIENT, RELAYING_DOMAIN
 
 INTERNET, PUBLIC_RESOLVER = "127.0.0.53", "127.0.0.54"
 FORGER = "198.51.100.8"
@@ -51,6 +53,31 @@ def count_learnt_ham() -> str:
     return host.run_program("redis-cli", "hget", "RS", "learns_ham")
 
 
+def scan_message(label: str, message: str, client: str, domain: str, sender: str) -> Any:
+    """Return Rspamd's verdict about a message from the server of a domain."""
+    envelope = {"IP": client, "From": sender or "<>", "Rcpt": "ann@example.org", "Queue-Id": "1"}
+    envelope |= dict.fromkeys(("Helo", "Hostname"), f"mx.{domain}")
+    request = Request("http://127.0.0.1:11333/checkv2", message.encode(), envelope)
+    with build_opener(ProxyHandler({})).open(request) as answer:
+        verdict = json.load(answer)
+    print(label, verdict["score"], {name: one["score"] for name, one in verdict["symbols"].items()}, file=sys.stderr)
+    return verdict
+
+
+def print_good_mail_verdicts() -> None:
+    failed, marked = 0, []
+    for label, mail in HARD_GOOD_MAIL.items():
+        message = (
+            f"Received: from desk by mx.{RELAYING_DOMAIN} with ESMTPS; {formatdate()}\n"
+            f"From: Kim Lee <{mail.author}>\nTo: {mail.to}\nSubject: {mail.subject}\nDate: {formatdate()}\n"
+            f"Message-ID: <{uuid.uuid4()}@{RELAYING_DOMAIN}>\nMIME-Version: 1.0\n{mail.fields}\n{mail.body}"
+        )
+        verdict = scan_message(label, message.replace("\n", "\r\n"), RELAYING_CLIENT, RELAYING_DOMAIN, mail.sender)
+        failed += not {"DMARC_POLICY_REJECT", "DMARC_POLICY_QUARANTINE"}.isdisjoint(verdict["symbols"])
+        marked += [] if verdict["action"] in ("no action", "greylist") else [label]
+    print(f"good mail: {failed} of {len(HARD_GOOD_MAIL)} fail DMARC; marked: {marked}")
+
+
 def print_verdict(label: str, client: str, domain: str) -> None:
     words = " ".join(f"the {label} report number {number} is ready for you" for number in range(9))
     message = (
@@ -60,13 +87,8 @@ def print_verdict(label: str, client: str, domain: str) -> None:
         f"Message-ID: <{uuid.uuid4()}@{domain}>\r\nMIME-Version: 1.0\r\nContent-Type: text/plain\r\n\r\n"
         f"{words} at https://{domain}/\r\n"
     )
-    envelope = {"IP": client, "From": f"bob@{domain}", "Rcpt": "ann@example.org", "Queue-Id": "1"}
-    envelope |= dict.fromkeys(("Helo", "Hostname"), f"mx.{domain}")
     before = count_learnt_ham()
-    request = Request("http://127.0.0.1:11333/checkv2", message.encode(), envelope)
-    with build_opener(ProxyHandler({})).open(request) as answer:
-        verdict = json.load(answer)
-    print(label, verdict["score"], {name: one["score"] for name, one in verdict["symbols"].items()}, file=sys.stderr)
+    verdict = scan_message(label, message, client, domain, f"bob@{domain}")
     sign = "negative" if verdict["score"] < 0 else "positive"
     print(f"{label}: {verdict['action']}, {sign}{', learnt' if count_learnt_ham() != before else ''}")
 
@@ -103,6 +125,7 @@ def main() -> None:
     print_verdict("without a policy", FORGER, "mild-example.com")
     print_verdict("hidden sender", "172.18.0.1", "mild-example.com")
     print_verdict("genuine", GOOD_CLIENT, "strict-example.com")
+    print_good_mail_verdicts()
     Path("/run/scan.lua").write_text(TIMED_OUT_SCAN)
     print(host.run_program("rspamadm", "lua", "--script", "/run/scan.lua").strip())
 

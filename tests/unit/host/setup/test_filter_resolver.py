@@ -73,6 +73,13 @@ class FilterResolverTests(unittest.SynchronousTestCase):
         self.assertIn("SPAMHAUS_FAIL", learning.read_text())
         self.assertEqual((self.options.read_text(), redis.exists()), ("", False))
 
+    def test_container_removes_the_rule_against_forgeries_unless_the_operator_has_changed_it(self) -> None:
+        rules = self.folder / "local.d/force_actions.conf"
+        for addition, has_rule in (("", False), ("# We want this.\n", True)):
+            rules.write_text(spam_filter._FORMER_FORCED_ACTIONS + addition)
+            spam_filter.update_checks()
+            self.assertEqual("DMARC" in rules.read_text(), has_rule)
+
 
 class UnboundProbeTests(unittest.SynchronousTestCase):
     def test_only_a_successful_answer_counts(self) -> None:

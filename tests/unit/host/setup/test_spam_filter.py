@@ -93,13 +93,20 @@ class SpamFilterTests(unittest.SynchronousTestCase):
         files = [file for file in spam_filter.make_files() if file.text in spam_filter._FORMER_TEXTS]
         self.assertEqual(
             [file.path.name for file in files],
-            ["dkim_signing.conf", "arc.conf", "milter_headers.conf", "settings.conf", "classifier-bayes.conf"],
+            [
+                "dkim_signing.conf",
+                "arc.conf",
+                "milter_headers.conf",
+                "settings.conf",
+                "classifier-bayes.conf",
+                "force_actions.conf",
+            ],
         )
         files[0].path.parent.mkdir()
         for addition, is_replaced in (("", True), ("# mine\n", False)):
             for file in files:
                 file.path.write_text(spam_filter._FORMER_TEXTS[file.text] + addition)
-            self.assertEqual([file in spam_filter.make_files() for file in files], [is_replaced] * 5)
+            self.assertEqual([file in spam_filter.make_files() for file in files], [is_replaced] * 6)
             self.assertEqual(len(spam_filter.list_remarks()), 0 if is_replaced else 2)
         for file in files:
             file.path.write_text(file.text)
