@@ -31,9 +31,8 @@ KEEP_FILE = """{
 
 
 async def query_dns(name: str, type: str) -> list[str]:
-    return {("example.org", "MX"): ["10 old.example.net"], ("example.org", "TXT"): ["v=spf1 mx ~all"]}.get(
-        (name, type), []
-    )
+    zone = {("example.org", "MX"): ["10 old.example.net"], ("_dmarc.example.org", "TXT"): ["v=DMARC1; p=none"]}
+    return zone.get((name, type), [])
 
 
 class FormTests(AdminPageTests):

@@ -12,28 +12,11 @@ from cryptography.hazmat.primitives.asymmetric import ed25519, rsa
 from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
 from cryptography.hazmat.primitives.hashes import SHA256, Hash
 
+from sora.dns_records.dkim_key import parse_tags
+
 SIGNATURE_FIELD: Final = "DKIM-Signature"
 _SPACES: Final = re.compile(r"[ \t\r\n]+")
 _SIGNATURE_VALUE: Final = re.compile(r"(\A|;)(\s*b\s*=)[^;]*")
-
-
-def parse_tags(text: str) -> dict[str, str]:
-    """Return the tags of a signature or a key record (RFC 6376 3.2), without spaces."""
-    pairs = (_SPACES.sub("", tag).partition("=") for tag in text.split(";"))
-    return {name: value for name, _, value in pairs if name}
-
-
-def find_record_problem(expected: str, published: list[str]) -> str | None:
-    """Return why receivers cannot use the TXT records of a key's name, as the end of a sentence; None if they can."""
-    if not published:
-        return "is missing in the DNS"
-    if len(published) > 1:
-        # RFC 6376 3.6.2.2
-        return f"has {len(published)} records in the DNS instead of one"
-    tags = parse_tags(published[0])
-    if (tags.get("v", "DKIM1"), tags.get("k", "rsa"), tags.get("p")) != ("DKIM1", "rsa", parse_tags(expected)["p"]):
-        return "has another key in the DNS, or is cut off"
-    return None
 
 
 def is_signed_with(message: Message, signature: str, key: str) -> bool:

@@ -5,7 +5,7 @@ from ipaddress import ip_address
 from twisted.internet.defer import Deferred
 from twisted.trial import unittest
 
-from sora.host.checks.sender_policy import evaluate_sender_policy
+from sora.dns_records.sender_policy import evaluate_sender_policy
 
 RECORDS = {
     ("mail.example", "A"): ["192.0.2.1"],

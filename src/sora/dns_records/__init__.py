@@ -1,0 +1,1 @@
+"""Judges the published DNS records of a mail domain, for `doctor` and for the admin page."""
