@@ -1,6 +1,7 @@
 """The script that copies the backups of a running host."""
 
 import os
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -10,12 +11,22 @@ from tests.support.host_guard import CHECKOUT
 from tests.support.long import long_test
 from tests.support.needs import require
 
-OLD, NEW = "20260101T033000Z", "20260301T033000Z"
+OLD, BETWEEN, NEW = "20260101T033000Z", "20260201T033000Z", "20260301T033000Z"
 # After each pass, a message arrives: first its body, then its segment.
 WITH_ARRIVING_MAIL = """
 rsync() {
     command rsync "$@" || return
     touch place/objects/objects+/{bodies+,journal+}/"$(ls place/objects/objects+/bodies+ | wc -l)"
+}
+. "$0" copy place
+"""
+# Root without this capability is treated as on a share with root_squash.
+WITHOUT_CHOWN = 'exec setpriv --bounding-set=-chown "$0" copy place'
+# The target refuses the file "refused", and rsync goes on with the others.
+WITH_REFUSED_FILE = """
+rsync() {
+    command rsync --exclude=refused "$@" || return
+    [[ $* != *--exclude=/objects/backups+* ]] || return 23
 }
 . "$0" copy place
 """
@@ -39,8 +50,8 @@ class CopyBackupsTests(unittest.SynchronousTestCase):
             (self.place / name).write_text("one")
         self.assertEqual(self.copy_backups(), (0, ""))
 
-    def copy_backups(self) -> tuple[int, str]:
-        command = ["bash", "-c", WITH_ARRIVING_MAIL, str(CHECKOUT / "etc/host/copy-backups")]
+    def copy_backups(self, script: str = WITH_ARRIVING_MAIL) -> tuple[int, str]:
+        command = ["bash", "-c", script, str(CHECKOUT / "etc/host/copy-backups")]
         done = subprocess.run(command, cwd=self.folder, capture_output=True, text=True, check=False)
         return done.returncode, done.stderr
 
@@ -54,11 +65,57 @@ class CopyBackupsTests(unittest.SynchronousTestCase):
     def test_second_copy_transfers_only_new_files_and_deletes_only_expired_ones(self) -> None:
         body, other = self.copy / "objects+/bodies+/0", self.copy.with_name("notes")
         other.hardlink_to(body)
-        for folder in ("backups+", "chunks+"):
-            (self.place / folder / OLD).rename(self.place / folder / NEW)
+        self.expire_backup()
         self.assertEqual(self.copy_backups(), (0, ""))
         self.assertEqual((self.list_copied("backups+"), self.list_copied("chunks+")), ({NEW}, {NEW}))
         self.assertTrue(body.samefile(other))
+
+    def expire_backup(self) -> None:
+        for folder in ("backups+", "chunks+"):
+            (self.place / folder / OLD).rename(self.place / folder / NEW)
+
+    def test_files_that_a_damaged_source_lacks_stay_in_the_copy(self) -> None:
+        (self.place / "objects+/bodies+/0").unlink()
+        (self.place / "backups+" / NEW).touch()
+        self.assertEqual(self.copy_backups(), (0, ""))
+        self.assertIn("0", self.list_copied("objects+/bodies+"))
+
+    def test_exchanged_arguments_delete_nothing_in_the_destination(self) -> None:
+        (self.place / "objects+/bodies+/later").touch()
+        before = set(self.place.rglob("*"))
+        self.assertEqual(self.copy_backups('exec "$0" place copy'), (0, ""))
+        self.assertEqual(set(self.place.rglob("*")), before)
+
+    def test_host_that_was_restored_from_an_older_copy_deletes_no_later_backup(self) -> None:
+        (self.copy / "backups+" / BETWEEN).touch()
+        (self.copy / "objects+/bodies+/later").touch()
+        (self.place / "backups+" / NEW).touch()
+        self.assertEqual((self.copy_backups(), self.list_copied("backups+")), ((0, ""), {OLD, BETWEEN, NEW}))
+        self.assertIn("later", self.list_copied("objects+/bodies+"))
+
+    def test_expiry_deletes_no_foreign_folder_of_the_target(self) -> None:
+        (self.copy / "photos").mkdir()
+        (self.copy / "photos/one").touch()
+        self.expire_backup()
+        self.assertEqual(self.copy_backups(), (0, ""))
+        self.assertEqual((self.list_copied("backups+"), self.list_copied("photos")), ({NEW}, {"one"}))
+
+    def test_file_that_cannot_be_copied_postpones_the_expiry_and_stops_no_other_file(self) -> None:
+        (self.place / "objects+/bodies+/refused").touch()
+        self.expire_backup()
+        status, error = self.copy_backups(WITH_REFUSED_FILE)
+        self.assertEqual((status, self.list_copied("backups+"), self.list_copied("chunks+")), (1, *[{OLD, NEW}] * 2))
+        self.assertIn("keeps its expired backups", error)
+        self.assertEqual((self.copy_backups(), self.list_copied("chunks+")), ((0, ""), {NEW}))
+
+    def test_owners_are_copied_only_where_the_target_allows_that(self) -> None:
+        require("root", "setpriv")
+        for path in (self.place, *self.place.rglob("*")):
+            os.chown(path, 990, 990)
+        for script, owner in ((WITHOUT_CHOWN, 0), (WITH_ARRIVING_MAIL, 990)):
+            shutil.rmtree(self.copy.parent)
+            self.assertEqual(self.copy_backups(script), (0, ""))
+            self.assertEqual((self.copy / "backups+" / OLD).stat().st_uid, owner)
 
     def test_neither_an_empty_place_nor_a_new_host_replaces_the_copy(self) -> None:
         (self.place / f"backups+/{OLD}").unlink()
