@@ -1,6 +1,6 @@
 """The layer of the address lookup that makes the missing accounts of the user directory's people appear."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Final
 
 from twisted.internet.defer import Deferred, succeed
@@ -11,7 +11,14 @@ from sora.aio import returns_deferred
 from sora.core.account_states import AccountKind
 from sora.core.address import CATCH_ALL
 from sora.core.bounded_cache import BoundedCache
-from sora.core.errors import AccountExists, AccountMoved, AddressPassesOn, DirectoryUnavailable, SoraError
+from sora.core.errors import (
+    AccountExists,
+    AccountMoved,
+    AddressPassesOn,
+    DatabaseEmpty,
+    DirectoryUnavailable,
+    SoraError,
+)
 from sora.core.quota import QuotaRoom
 from sora.directory.people import DirectoryPerson, select_addresses
 from sora.directory.sync_plan import describe_contest, drop_contested
@@ -28,8 +35,11 @@ class UserDirectoryLookup(LookupWrapper):
 
     log = Logger()
 
-    def __init__(self, stored: AddressLookup, users: UserDirectory) -> None:
+    def __init__(
+        self, stored: AddressLookup, users: UserDirectory, has_foreign_backups: Callable[[], Awaitable[bool]]
+    ) -> None:
         super().__init__(stored)
+        self._has_foreign_backups = has_foreign_backups
         self._users = users
         self._section = users.section
         self._unknown_until = BoundedCache[str, float](_UNKNOWN_ADDRESSES_MAX)
@@ -75,6 +85,17 @@ class UserDirectoryLookup(LookupWrapper):
         if not await self._users.cells.belongs_here(address):
             return await self._users.cells.locate_in_other_cell(address)
         return await self.lookup.locate_address(address) if await self._provide_accounts([address]) else found
+
+    @returns_deferred
+    async def require_accounts(self) -> None:
+        """Allow an empty database, because the directory fills it, unless it may stand in for a lost one."""
+        try:
+            await self.lookup.require_accounts()
+        except DatabaseEmpty:
+            if await self._has_foreign_backups():
+                raise DatabaseEmpty(
+                    "the database has no account, and the backups are those of another one, so all mail is deferred"
+                ) from None
 
     async def _select_addresses(self, addresses: Iterable[str]) -> dict[str, str]:
         """Return those addresses that a person of the directory could have, each with its form in the main domain."""
@@ -140,6 +161,7 @@ class UserDirectoryLookup(LookupWrapper):
         elif own.addresses[:1] != person.addresses[:1]:
             raise AccountExists(describe_contest(person.addresses[0], claims[person.addresses[0]]))
         elif await self._users.cells.belongs_here(address):
+            await self.require_accounts()
             await self._users.editor.create_account(own)
         else:
             await self._users.cells.locate_in_other_cell(address)

@@ -60,6 +60,8 @@ class DirectorySyncJob(BackgroundWorker):
 
     async def _sync_alone(self) -> None:
         """Run a sync, unless another node runs one."""
+        # A database that stands in for a lost one must not get its first account from here.
+        await self._directory.store.accounts.require_accounts()
         leases = self._directory.store.leases
         async with hold_lease(leases, LEASE, seconds=_LEASE_SECONDS, clock=self._clock) as lease:
             if lease is not None:

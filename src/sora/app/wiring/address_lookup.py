@@ -37,9 +37,11 @@ def add_user_directory(
     """Put the directory of `[directory]` on the lookup of a store that was just opened, and return it."""
     if configuration.directory is None:
         return None
+    from sora.app.wiring.backups import make_foreign_backup_check
     from sora.app.wiring.user_directory import make_user_directory
     from sora.directory.lookup import UserDirectoryLookup
 
     users = make_user_directory(configuration, configuration.directory, store, reactor, closers, reach_store)
-    store.accounts.add_lookup_layer(partial(UserDirectoryLookup, users=users))
+    check = make_foreign_backup_check(configuration, store, reactor, closers)
+    store.accounts.add_lookup_layer(partial(UserDirectoryLookup, users=users, has_foreign_backups=check))
     return users

@@ -2,6 +2,7 @@
 
 import os
 import re
+from collections.abc import Awaitable, Callable
 from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -15,6 +16,7 @@ from sora.app.wiring.objects import OnOutage, make_patient, open_bucket, open_st
 from sora.config.model import Configuration
 from sora.config.secret import decode_key
 from sora.core.errors import ConfigurationInvalid
+from sora.recovery.backup.foreign_backups import ForeignBackupCheck
 from sora.recovery.backup.place_check import FollowedPlace, PlaceCheck
 from sora.recovery.backup.repository import BackupRepository
 from sora.storage.disk.object_store import DirectoryObjectStore
@@ -104,6 +106,21 @@ async def check_followed_place(
 ) -> None:
     """Compare a server that starts with the place of its backups."""
     await PlaceCheck(store, _describe_place(configuration, name, store, reactor, closers), reactor).check_at_start()
+
+
+async def _has_no_backups() -> bool:
+    return False
+
+
+def make_foreign_backup_check(
+    configuration: Configuration, store: PostgresStore, reactor: Reactor, closers: Closers
+) -> Callable[[], Awaitable[bool]]:
+    """Return a function that tells whether `backup.place` has the backups of another database."""
+    place = configuration.backup.place or ""
+    if not place.startswith(("/", BUCKET_SCHEME)):
+        return _has_no_backups
+    get_repository = cache(partial(_open_followed_place, configuration, place, reactor, closers))
+    return ForeignBackupCheck(store, get_repository, reactor).has_foreign_backups
 
 
 def make_backup_follower(

@@ -34,7 +34,7 @@ class StoragePolicy:
     audit_mail: bool = True
     """Whether the audit trail records deleted and moved messages."""
     needs_accounts: bool = False
-    """Whether mail waits while there is no account. A cell and the database of a user directory may be empty."""
+    """Whether mail waits while there is no account. A cell may be empty."""
     texts: TextPolicy = attrs.Factory(TextPolicy)
 
     def make_quota_parameters(self) -> dict[str, int | None]:
