@@ -66,3 +66,26 @@ class LoadLockTests(unittest.SynchronousTestCase):
         self.wait_for_lock_request("second")
         reader.execute("COMMIT")
         self.assert_tables_replaced(loading)
+
+    def load_while_account_is_created(self, end: str) -> Future[None]:
+        server().execute(self.name, "CREATE TABLE accounts (id bigint)")
+        creating = self.begin_reading("first")
+        creating.execute("INSERT INTO accounts VALUES (1)")
+        loading = self.threads.submit(self.loader.create_tables, 1, must_be_empty=True)
+        self.wait_for_lock_request("accounts")
+        creating.execute(end)
+        return loading
+
+    def test_account_that_is_created_before_the_lock_is_not_dropped(self) -> None:
+        error = self.assertRaises(BackupFailed, self.load_while_account_is_created("COMMIT").result, 60)
+        self.assertIn("has got an account meanwhile", str(error))
+        self.loader.close()
+        self.assertEqual(server().execute(self.name, "TABLE accounts"), [(1,)])
+
+    def test_account_whose_creation_fails_does_not_stop_the_load(self) -> None:
+        self.assert_tables_replaced(self.load_while_account_is_created("ROLLBACK"))
+
+    def test_failure_has_the_hint_of_postgresql(self) -> None:
+        self.patch(database_load, "_DROP_ALL", "DO $$ BEGIN RAISE 'no memory' USING HINT = 'Raise a setting.'; END $$")
+        error = self.assertRaises(BackupFailed, self.loader.create_tables, 1)
+        self.assertIn("no memory. Raise a setting.", str(error))

@@ -127,7 +127,7 @@ class NewHost:
                 yield "the backup names no domain, so Postfix is not set up: run `sora-admin quickstart DOMAIN`"
             return
         for item in _read_postfix_list(self.saved, _DOMAINS_SETTING):
-            if item != postfix.DOMAINS_MAP and not set(item).isdisjoint(":/$"):
+            if item != postfix.DOMAINS_MAP and _is_table(item):
                 yield f"Postfix refuses the domains of {item!r} until you add that to {_DOMAINS_SETTING} again"
         if _read_postfix_list(self.saved, "alias_maps") and self._find_root_recipient() is None:
             yield "mail for root stays in /var/mail until you name its recipient in /etc/aliases and run `newaliases`"
@@ -138,6 +138,17 @@ class NewHost:
         for domain in self.domains if self.saved.list_dkim_keys() else ():
             if domain not in _list_signed_domains(self.saved):
                 yield f"{domain} gets a new DKIM key: `sora-admin dns {domain}` prints its DNS record"
+
+    def describe_later_domains(self, restored: Iterable[str]) -> Iterator[str]:
+        """Yield a warning for each domain of the restored accounts that the saved settings of Postfix lack."""
+        if not self.domains or any(map(_is_table, _read_postfix_list(self.saved, _DOMAINS_SETTING))):
+            return
+        for domain in _parse_domains(restored):
+            if domain not in self.domains:
+                yield (
+                    f"the saved files lack the domain {domain}, so its accounts get no mail: run "
+                    f"`sora-admin quickstart {domain}`, and set the DNS records that it prints"
+                )
 
     def install_files(self) -> Configuration:
         """Create the server's account, write the files, and return the configuration. Raises `OSError`."""
@@ -340,6 +351,11 @@ def _read_postfix_list(saved: HostFiles, name: str) -> list[str]:
     return items
 
 
+def _is_table(item: str) -> bool:
+    """Tell whether an item of a Postfix setting is a lookup table, a file or a variable, and not a domain."""
+    return not set(item).isdisjoint(":/$")
+
+
 def _list_domains(saved: HostFiles, configuration: Configuration) -> list[str]:
     """Return the domains of the lost host's Postfix.
 
@@ -348,7 +364,7 @@ def _list_domains(saved: HostFiles, configuration: Configuration) -> list[str]:
     if not is_beside_postfix(configuration):
         return []
     names = _read_postfix_list(saved, _DOMAINS_SETTING)
-    tables = {name for name in names if not set(name).isdisjoint(":/$")}
+    tables = set(filter(_is_table, names))
     if tables:
         # A lookup table names no domain, but quickstart needs one.
         names += [match[1] for item in _read_postfix_list(saved, "alias_maps") if (match := _ROOT_ALIAS.match(item))]

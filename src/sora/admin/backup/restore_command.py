@@ -377,7 +377,7 @@ def _restore_host(request: RestoreRequest, *, replace: bool, asks: bool) -> None
             raise
         await prepare_nightly_backups(configuration, backups.reactor, backups.closers)
         losses = [*result.losses, *choice.source.backup.missing_files]
-        warnings = [*result.warnings, *planned.list_warnings()]
+        warnings = [*result.warnings, *planned.list_warnings(), *planned.describe_later_domains(result.domains)]
         return choice.source.backup, attrs.evolve(result, losses=losses, warnings=warnings), planned
 
     try:

@@ -69,6 +69,8 @@ class BackupRestoreResult:
     unavailable: list[str] = attrs.Factory(list)
     """The bodies that could not be read this time. They are not lost."""
     contents: DatabaseContents = attrs.Factory(DatabaseContents)
+    domains: list[str] = attrs.Factory(list)
+    """The domains in which the restored accounts have addresses."""
     is_verifying: bool = False
     """Whether the server will read the bodies that the restore has not read."""
 
@@ -127,7 +129,9 @@ class RestoreRun:
         warnings = [*self._chosen.warnings, *emptiness, *await self._add_later_objects(inventory)]
         damages = await self._verify_objects(inventory, self._host.open_stored_objects())
         lost, unavailable = await report_damages(damages, None, self._reactor)
-        return BackupRestoreResult([*self._chosen.skipped, *lost], warnings, unavailable=unavailable)
+        missing_count = sum(damage.kind == MISSING for damage in damages)
+        losses = [*self._chosen.skipped, *lost]
+        return BackupRestoreResult(losses, warnings, missing_count=missing_count, unavailable=unavailable)
 
     async def _add_later_objects(self, inventory: ObjectInventory) -> list[str]:
         """Add the objects that the journal in the place names after the backup. Returns a warning for each damage."""

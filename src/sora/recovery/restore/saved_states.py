@@ -268,6 +268,7 @@ async def load_state(
     *,
     only: AccountRows | None = None,
     keeps_later_accounts: bool = True,
+    must_be_empty: bool = False,
 ) -> list[str]:
     """Replace the tables of a database by those of a saved state. Raises `BackupFailed`; it is then unchanged.
 
@@ -281,7 +282,9 @@ async def load_state(
         try:
             if only is not None:
                 await _find_account_rows(source, only, reactor)
-            await aio.run_in_thread(reactor, pool, loader.create_tables, source.version)
+            await aio.run_in_thread(
+                reactor, pool, partial(loader.create_tables, source.version, must_be_empty=must_be_empty)
+            )
             async for step, octets in source.iterate_steps(loader):
                 await aio.run_in_thread(reactor, pool, step)
                 size += octets
