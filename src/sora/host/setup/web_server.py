@@ -23,12 +23,16 @@ from sora.host.setup.configuration import TLS_FOLDER, find_certificate_files, fi
 
 CHALLENGE_PATH: Final = "/.well-known/acme-challenge/"
 RELOAD_UNIT: Final = "sora-nginx.path"
-_IMPORT_STEP: Final = r"grep -qx 'import sora' {folder}/Caddyfile || printf '\nimport sora\n' >> {folder}/Caddyfile"
+# The import would break a Caddyfile whose only site has no braces, so it is taken back if Caddy refuses it.
+_IMPORT_STEP: Final = (
+    r"grep -qx 'import sora' {folder}/Caddyfile || (printf '\nimport sora\n' >> {folder}/Caddyfile;"
+    " {caddy} adapt --config /etc/caddy/Caddyfile > /dev/null || ! sed -i '$d' {folder}/Caddyfile)"
+)
 _STEPS: Final = {
     "nginx": ("{print} > /etc/nginx/sites-enabled/sora", "nginx -t", "systemctl reload nginx"),
     "caddy": (
         "{print} > /etc/caddy/sora",
-        _IMPORT_STEP.format(folder="/etc/caddy"),
+        _IMPORT_STEP.format(folder="/etc/caddy", caddy="caddy"),
         "systemctl reload caddy",
     ),
 }
@@ -59,7 +63,8 @@ _NEIGHBOUR_STEPS: Final = {
     "caddy": (
         "{print} > $FOLDER/sora",
         # Often only the Caddyfile is mounted, and Caddy does not start with an import that it cannot find.
-        f"docker exec $NAME ls /etc/caddy/sora && ({_IMPORT_STEP.format(folder='$FOLDER')})",
+        "docker exec $NAME ls /etc/caddy/sora && "
+        f"({_IMPORT_STEP.format(folder='$FOLDER', caddy='docker exec $NAME caddy')})",
         "docker exec $NAME caddy reload --config /etc/caddy/Caddyfile",
     ),
     "traefik": tuple(step.replace("/etc/traefik/dynamic", "$FOLDER") for step in _TRAEFIK_STEPS),
@@ -92,13 +97,30 @@ _NGINX_WEBMAIL: Final = """\
 """
 _NGINX_REDIRECT: Final = "    location / {\n        return 301 https://$host$request_uri;\n    }\n"
 _TRAEFIK_HEAD: Final = """\
-# This is for the directory of Traefik's file provider. If Traefik has an httpChallenge, its entry point on port 80
-# needs `allowACMEByPass: true` (from Traefik 2.11.9 and 3.1.3), or sora gets no certificates.
+# This is for the directory of Traefik's file provider.
 http:
   middlewares:
     sora-https:
       redirectScheme: {scheme: https, permanent: true}
   routers:
+"""
+_TRAEFIK_PRIORITY: Final = 1000
+"""That of sora's router for challenges. The default is the length of a router's rule."""
+# With allowACMEByPass, Traefik's own router loses to each longer rule. A redirect can bring challenges to port 443.
+_TRAEFIK_OWN_CHALLENGES: Final = f"""\
+    # If Traefik has an httpChallenge, its entry point on port 80 needs `allowACMEByPass: true` (from Traefik 2.11.9 and
+    # 3.1.3), or sora gets no certificates. The next two routers then keep Traefik's own orders working.
+    # IF ANOTHER SERVICE ORDERS CERTIFICATES ITSELF, give its router for challenges `priority: {_TRAEFIK_PRIORITY}`.
+    # Without an httpChallenge, Traefik logs that it ignores these two routers, and you can delete them.
+    sora-other-challenges:
+      rule: "PathPrefix(`{CHALLENGE_PATH}`)"
+      service: acme-http@internal
+      priority: {_TRAEFIK_PRIORITY - 1}
+      tls: {{}}
+    sora-other-challenges-plain:
+      rule: "PathPrefix(`{CHALLENGE_PATH}`)"
+      service: acme-http@internal
+      priority: {_TRAEFIK_PRIORITY - 1}
 """
 _TRAEFIK_ROUTER: Final = """\
     sora-{name}:
@@ -265,10 +287,10 @@ def make_caddy_settings(configuration: Configuration, routes: WebRoutes) -> str:
 def make_traefik_settings(configuration: Configuration, routes: WebRoutes) -> str:
     """Return a dynamic configuration for Traefik. It names no entry point and no resolver, so it suits any."""
 
-    def format_routers(service: str, hosts: Sequence[str], condition: str = "", plain: str = "") -> str:
+    def format_routers(service: str, hosts: Sequence[str], condition: str = "", plain: str = "", both: str = "") -> str:
         rule = f"({' || '.join(f'Host(`{name}`)' for name in hosts)}){condition}"
         return "".join(
-            _TRAEFIK_ROUTER.format(name=name, rule=rule, service=service) + more
+            _TRAEFIK_ROUTER.format(name=name, rule=rule, service=service) + both + more
             for name, more in ((service, "      tls: {}\n"), (f"{service}-plain", plain))
         )
 
@@ -279,8 +301,9 @@ def make_traefik_settings(configuration: Configuration, routes: WebRoutes) -> st
         text += format_routers("autoconfig", routes.autoconfig_names)
         addresses["autoconfig"] = routes.autoconfig
     if routes.challenges is not None:
-        # The longest rule wins.
-        text += format_routers("challenges", all_names, f" && PathPrefix(`{CHALLENGE_PATH}`)")
+        priority = f"      priority: {_TRAEFIK_PRIORITY}\n"
+        text += format_routers("challenges", all_names, f" && PathPrefix(`{CHALLENGE_PATH}`)", both=priority)
+        text += _TRAEFIK_OWN_CHALLENGES
         addresses["challenges"] = routes.challenges
     text += "  services:\n"
     for service, address in addresses.items():

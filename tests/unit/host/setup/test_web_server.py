@@ -69,9 +69,19 @@ class ContainerSettingsTests(unittest.SynchronousTestCase):
             set(re.findall("proxy_pass (.*);", self.make_settings("nginx", "container"))), {"http://$sora"}
         )
 
-    def test_traefik_prefers_the_challenges_by_their_longer_rule(self) -> None:
+    def test_traefik_gives_sora_its_challenges_and_keeps_all_others_on_both_ports(self) -> None:
         routers = yaml.safe_load(self.make_settings("traefik", "machine"))["http"]["routers"].values()
-        self.assertEqual(max(routers, key=lambda router: len(router["rule"]))["service"], "sora-challenges")
+        ranked = sorted((one["priority"], one["service"], "tls" in one) for one in routers if "priority" in one)
+        services = ((999, "acme-http@internal"), (1000, "sora-challenges"))
+        self.assertEqual(ranked, [(*service, has_tls) for service in services for has_tls in (False, True)])
+
+    def test_import_that_caddy_refuses_is_taken_back(self) -> None:
+        folder = Path(self.mktemp())
+        folder.mkdir()
+        (folder / "Caddyfile").write_text("example.org\nfile_server")
+        steps = "\n".join(re.findall("(?m)^#   (.*)", self.make_settings("caddy", "container")))
+        subprocess.run(["sh", "-c", f'FOLDER=.; docker() {{ [ "$3" != adapt ]; }}\n{steps}'], cwd=folder, check=False)
+        self.assertEqual((folder / "Caddyfile").read_text(), "example.org\nfile_server\n")
 
     def test_caddyfile_gets_one_import_on_its_own_line_and_only_if_caddy_sees_the_file(self) -> None:
         folder = Path(self.mktemp())
