@@ -4,6 +4,7 @@ Only the first start runs quickstart. A later run would bring back a removed dom
 """
 
 import os
+import re
 import secrets
 import subprocess
 import sys
@@ -27,6 +28,7 @@ _DISABLED_FOLDER: Final = Path("/etc/sora-host/disabled")
 _PULL_SERVICE_FILE: Final = Path("/etc/sora-host/services/sora-pull.conf")
 """`systemctl enable sora-pull` writes this file."""
 _RSPAMD_PAGE_FILE: Final = "etc/rspamd/local.d/worker-controller.inc"
+_POSTFIX_FILES: Final = ("etc/postfix/main.cf", "etc/postfix/master.cf")
 _ROOT: Final = Path("/")
 _FAILURE_LINES_MAX: Final = 20
 
@@ -65,9 +67,10 @@ def start_host() -> None:
     else:
         for step in follow_variables(variables, _ROOT):
             print_text(step)
-    if not spam_filter.is_running():
+    has_spam_filter = _has_spam_filter()
+    if has_spam_filter and not spam_filter.is_running():
         _prepare_spam_filter()
-    if failed := _start_services():
+    if failed := _start_services(has_spam_filter=has_spam_filter):
         _print_failures()
         print_text(f"The host runs without {' and '.join(failed)}: `{EXEC_COMMAND} journalctl` says more.", err=True)
         return
@@ -127,6 +130,12 @@ def _print_failures() -> None:
     print_text("\n".join(log.splitlines()[-_FAILURE_LINES_MAX:]))
 
 
+def _has_spam_filter() -> bool:
+    """Tell whether Postfix passes mail to Rspamd. `etc/host/bin/check-health` asks in the same way."""
+    texts = [path.read_bytes() for name in _POSTFIX_FILES if (path := _ROOT / name).exists()]
+    return any(re.search(rb"(?m)^[^#\n]*:%d" % spam_filter.MILTER_PORT, text) for text in texts)
+
+
 def _prepare_spam_filter() -> None:
     """Choose Rspamd's resolver, and bring the settings that nobody has changed up to date."""
     try:
@@ -140,17 +149,18 @@ def _prepare_spam_filter() -> None:
         print_text(f"Rspamd keeps its former settings: {error}", err=True)
 
 
-def _start_services() -> list[str]:
+def _start_services(*, has_spam_filter: bool) -> list[str]:
     """Start those that do not run, and return those that fail. The container stays, so that they can be corrected."""
     failed = []
     # A host whose queue was lost goes on with an empty one.
     host.make_folder(Path(volumes.MOUNT_POINTS["queue"], "sora"), owner=unit.ACCOUNT, group="postfix", mode=0o2750)
     pull = ["sora-pull"] if _PULL_SERVICE_FILE.exists() else []
-    for name in ("redis-server", "rspamd", "postsrsd", "sora", "postfix", unit.BACKUP_TIMER, unit.DOCTOR_TIMER, *pull):
+    filters = ["redis-server", "rspamd"] if has_spam_filter else []
+    for name in (*filters, "postsrsd", "sora", "postfix", unit.BACKUP_TIMER, unit.DOCTOR_TIMER, *pull):
         if (_DISABLED_FOLDER / name).exists():
             print_text(f"{name} is disabled: `{EXEC_COMMAND} systemctl enable --now {name}` starts it.", err=True)
             continue
-        if name == "postfix":
+        if name == "postfix" and has_spam_filter:
             # Mail would pass unfiltered and unsigned.
             host.wait_until(spam_filter.is_running, spam_filter.START_TIME_MAX)
         try:

@@ -19,6 +19,9 @@ class ContainerStartTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.root = Path(self.mktemp()).absolute()
         self.root.mkdir()
+        self.main_cf = self.root / "etc/postfix/main.cf"
+        self.main_cf.parent.mkdir(parents=True)
+        self.main_cf.write_text(f"smtpd_milters = unix:sora/milter, {spam_filter.MILTER}\n")
         self.steps: list[str] = []
         self.printed: list[str] = []
         self.passwords: list[str] = []
@@ -79,6 +82,17 @@ class ContainerStartTests(unittest.SynchronousTestCase):
         container.start_host()
         self.assertLess(self.steps.index("choose the resolver"), self.steps.index("rspamd"))
         self.assertIn("Rspamd keeps its former settings: No space left on device", self.printed)
+
+    def test_spam_filter_is_not_started_if_postfix_does_not_use_it(self) -> None:
+        self.main_cf.write_text(f"smtpd_milters = unix:sora/milter\n# smtpd_milters = {spam_filter.MILTER}\n")
+        container.start_host()
+        self.assertEqual(self.steps[:3], ["postsrsd", "sora", "postfix"])
+
+    def test_spam_filter_is_started_for_a_single_service_of_postfix(self) -> None:
+        self.main_cf.write_text("")
+        self.main_cf.with_name("master.cf").write_text("smtp inet\n  -o smtpd_milters=inet:localhost:11332\n")
+        container.start_host()
+        self.assertEqual(self.steps[:3], ["choose the resolver", "redis-server", "rspamd"])
 
     def test_secret_of_postsrsd_is_made_only_once(self) -> None:
         self.patch(volumes, "require_mounts", lambda _: None)
