@@ -430,6 +430,7 @@ upgrade_previous_release() {
     podman exec "$former" sed -i 1d /etc/sora.toml
     podman exec "$former" check-health
     run_upgrade_of_guide
+    in_host grep 'only the score' /etc/rspamd/local.d/force_actions.conf
     in_host sora-admin quickstart example.org --yes
     in_host systemctl status unbound
     try_page_of_rspamd
