@@ -131,6 +131,15 @@ class CachedReadTests(DatabaseTests):
         self.assertEqual(await self.changes(), [])
         self.assertFalse(await self.queries_database(self.changes))
 
+    async def test_other_processes_know_at_once_of_a_flag_that_a_reader_with_a_private_seen_flag_sets(self) -> None:
+        reader = await self.store.accounts.create("ben@example.org", "x", DEFAULT_MAILBOXES)
+        await self.insert(self.store)
+        await self.wait_until_cached(self.changes)
+        self.ignore_notifications()
+        change = FlagChange((1,), FlagChangeMode.ADD, DELETED, ())
+        await self.other.messages.store_flags(self.inbox, [change], reader=reader)
+        self.assertTrue(self.selected.state.is_behind())
+
     async def test_process_makes_no_database_query_when_it_is_notified_of_its_own_change(self) -> None:
         heard: Deferred[None] = Deferred()
         await self.insert(self.store)

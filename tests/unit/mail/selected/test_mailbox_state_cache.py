@@ -332,6 +332,22 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         fixture.get_result(mailbox.absorb_inserted(attrs.evolve(inserted, same_modseq=came)))
         self.assertEqual(list(mailbox.version.uids), [])
 
+    def test_former_name_does_not_open_a_renamed_mailbox_if_a_store_overtakes_the_reading(self):
+        fixture = self.fixture
+        for name, claim_recent in (("Junk", True), ("Sent", False)):
+            fixture.deliver(name=name)
+            mailbox = fixture.open(name)
+            fixture.store.feed.is_muted = True
+            fixture.get_result(fixture.store.mailboxes.rename(fixture.account, name, f"Old {name}"))
+            fixture.mailboxes.holding.add("read_changes")
+            opening = start(fixture.mailbox_states.open(fixture.account, name, claim_recent=claim_recent))
+            fixture.mailboxes.holding.clear()
+            change = FlagChange((1,), FlagChangeMode.ADD, SEEN, ())
+            storing = start(MessageChanger(fixture.messages).store(mailbox, [change]))
+            fixture.mailboxes.release()
+            self.successResultOf(storing)
+            self.failureResultOf(opening, NoSuchMailbox)
+
     def test_all_changes_of_one_call_are_applied_although_they_share_a_modseq(self):
         fixture = self.fixture
         fixture.deliver(None, None)
