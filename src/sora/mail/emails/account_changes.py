@@ -112,9 +112,9 @@ class ChangeFinder:
             box = view.mailboxes.get(departures.mailbox)
             await self._spend_work(5 * len(numbers))
             for uid, number in zip(departures.uids, numbers, strict=True):
-                # A message that the view still shows left after the view was made. One that came and went since is
-                # unknown.
-                if position.has_shown(uid) and (box is None or box.version.index(uid) < 0):
+                # A message that the view still shows left after the view was made. One that it hides is reported now,
+                # since the view may lack its id. One that came and went since is unknown.
+                if position.has_shown(uid) and (box is None or not _is_shown(box, uid)):
                     were_there.add(number)
             if kind is ChangedKind.THREAD:
                 were_there.update(thread for uid, thread in departures.former_threads if position.has_shown(uid))
@@ -154,6 +154,12 @@ def _list_ids(box: MailboxView, positions: Sequence[int], kind: ChangedKind) -> 
     """Return the ids of the objects that have the messages at some positions."""
     numbers = box.columns.emails if kind is ChangedKind.EMAIL else box.columns.threads
     return set(map(numbers.__getitem__, positions)) - {MISSING_ID}
+
+
+def _is_shown(box: MailboxView, uid: int) -> bool:
+    """Return whether a view has a message, and does not hide it."""
+    index = box.version.index(uid)
+    return index >= 0 and not box.version.flags[index] & DELETED
 
 
 def _was_known(copy: EmailCopy, known: Positions) -> bool:

@@ -5,9 +5,10 @@ from typing import Any
 
 from twisted.internet.defer import Deferred, succeed
 
+from sora.core.flags import DELETED, FlagChangeMode
 from sora.core.ids import MailboxId
 from sora.servers.jmap.calls.context import READINGS_MAX
-from sora.storage.interfaces.model import Actor, NewMailbox
+from sora.storage.interfaces.model import Actor, FlagChange, NewMailbox
 from tests.unit.servers.jmap.changing_case import RefusalTestCase
 from tests.unit.servers.jmap.submission.sending_case import SendingTestCase
 from tests.unit.servers.user_api.user_api_case import ANN
@@ -123,6 +124,18 @@ class ConcurrentChangeTests(InterferenceTestCase):
         self.interfere(self.store.messages, "fetch_columns", self.move_to_work)
         error = self.error("Email/queryChanges", sort=[{"property": "from"}], sinceQueryState=state)
         self.assertEqual(error["type"], "cannotCalculateChanges")
+
+    def test_email_that_is_expunged_between_the_readings_of_its_flags_and_its_id_is_destroyed(self) -> None:
+        state, inbox = self.method("Email/get", ids=[])["state"], self.find("INBOX")
+        self.successResultOf(
+            self.store.messages.store_flags(inbox, [FlagChange((1,), FlagChangeMode.ADD, DELETED, ())])
+        )
+        # Another process answers, which has not read the id yet.
+        self.jmap.views._columns.clear()
+        self.interfere(self.jmap.views, "_read_columns", lambda: self.store.messages.remove(inbox, [1], OTHER_CLIENT))
+        first = self.method("Email/changes", sinceState=state)
+        second = self.method("Email/changes", sinceState=first["newState"])
+        self.assertEqual(first["destroyed"] + second["destroyed"], [self.email_id])
 
     def test_jmap_sets_a_keyword_despite_a_concurrent_move(self) -> None:
         self.interfere(self.store.messages, "store_flags", self.move_to_work)
