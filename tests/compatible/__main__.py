@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from tests.compatible.differences import read_accepted, report_differences
+from tests.compatible.installations import FIRST_RELEASE
 from tests.documentation.upgrade import PREVIOUS_RELEASE
 from tests.support.host_guard import CHECKOUT, install_guard
 
@@ -28,12 +29,19 @@ def install_release(name: str) -> Path:
     return clone
 
 
-def compare_with_release(release: Path, pattern: str) -> int:
+def install_first_release(release: Path) -> Path | None:
+    """Return a clone of the release that fills the upgraded installation; None if the compared one is older."""
+    command = ["git", "merge-base", "--is-ancestor", FIRST_RELEASE, release.name]
+    return None if subprocess.run(command, check=False).returncode else install_release(FIRST_RELEASE)
+
+
+def compare_with_release(release: Path, first: Path | None, pattern: str) -> int:
     """Record both versions side by side, print their differences, and return how many are not accepted."""
     outputs = {release: release.with_suffix(".old.json"), CHECKOUT: release.with_suffix(".new.json")}
     published = release / "tests/published/interface.txt"
+    command = [sys.executable, "-m", "tests.compatible.recording"]
     recorders = [
-        subprocess.Popen([sys.executable, "-m", "tests.compatible.recording", checkout, published, output, pattern])
+        subprocess.Popen([*command, checkout, published, output, pattern, first or ""])
         for checkout, output in outputs.items()
     ]
     if any(recorder.wait() for recorder in recorders):
@@ -50,8 +58,9 @@ def main() -> int:
     parser.add_argument("commit", nargs="?", default=PREVIOUS_RELEASE, help="the release (the previous one)")
     options = parser.parse_args()
     release = install_release(options.commit)
+    first = install_first_release(release)
     install_guard()
-    return 1 if compare_with_release(release, options.calls) else 0
+    return 1 if compare_with_release(release, first, options.calls) else 0
 
 
 if __name__ == "__main__":

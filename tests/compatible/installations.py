@@ -1,4 +1,4 @@
-"""The installations that both versions get: a family, a firm with a helpdesk, and a provider.
+"""The installations that both versions get: a family, a provider, and three firms with a helpdesk.
 
 All have the same people in `HOME`, and a neighbour. So one table of sample values serves them all. They are made only
 with calls that each compared release knows.
@@ -6,6 +6,8 @@ with calls that each compared release knows.
 
 from typing import Any, Final, NamedTuple
 
+FIRST_RELEASE: Final = "cdd1d87f"
+"""Release 1.2, which guessed the owners of domains."""
 HOME: Final = "home.example"
 SECOND: Final = "second.example"
 PASSWORD: Final = "a lantern in the harbour"
@@ -30,6 +32,11 @@ class SampleInstallation(NamedTuple):
     """The name and the limits of each API key beside the operator's."""
     administrator: dict[str, Any] | None = None
     """The rights of `HELP` on the admin page."""
+    is_linked: bool = False
+    is_upgraded: bool = False
+    """Whether `FIRST_RELEASE` enters the data."""
+    actions: str = "*"
+    """Shell patterns for the operations and commands that are called."""
 
     @property
     def neighbour(self) -> str:
@@ -50,6 +57,7 @@ class SampleInstallation(NamedTuple):
         return [
             *self.first_calls,
             *(("POST", "/accounts", {"email": one, "password": PASSWORD, "new_domain": True}) for one in people),
+            *([("PUT", f"/domains/{HOME}/links/{self.other_domain}", None)] if self.is_linked else []),
             ("DELETE", f"/accounts/{GONE}", None),
             ("PUT", f"/accounts/{ANN}/aliases/{ALIAS}", None),
             *(("POST", f"/accounts/{ANN}/mailboxes", {"name": name}) for name in folders),
@@ -72,6 +80,7 @@ class SampleInstallation(NamedTuple):
         ]
 
 
+_OWNER_ACTIONS: Final = "*account*|*profile*|*forward*|*alias*|*domain*|*organisation*|*owner*|*team*|*group*"
 INSTALLATIONS: Final = (
     SampleInstallation(
         "family", HOME, keys=(("reading-key", {"read_only": True}),), administrator={"everything": True}
@@ -88,4 +97,13 @@ INSTALLATIONS: Final = (
         keys=(("domain-key", {"domain": HOME}), ("stranger-key", {"domain": SECOND})),
         administrator={"domains": [HOME]},
     ),
+    SampleInstallation(
+        "linked",
+        SECOND,
+        keys=(("domain-key", {"domain": HOME}),),
+        administrator={"domains": [HOME]},
+        is_linked=True,
+        actions=_OWNER_ACTIONS,
+    ),
+    SampleInstallation("upgraded", SECOND, administrator={"domains": [HOME]}, is_upgraded=True, actions=_OWNER_ACTIONS),
 )

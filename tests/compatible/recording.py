@@ -1,5 +1,6 @@
-"""Records what one version does: `python -m tests.compatible.recording CHECKOUT PUBLISHED OUTPUT PATTERN`.
+"""Records what one version does: `python -m tests.compatible.recording CHECKOUT PUBLISHED OUTPUT PATTERN [FIRST]`.
 
+FIRST is a clone of `FIRST_RELEASE`; without it, the upgraded installation is left out.
 Each call finds the same data, because the rows are put back after each change. So one difference causes no others.
 """
 
@@ -25,7 +26,7 @@ from tests.integration.database import server
 from tests.support import warm
 from tests.support.blocking_clients import expect, request, send_by_lmtp
 from tests.support.programs import free_ports
-from tests.support.server import start_sora, stop_sora
+from tests.support.server import TWISTD, launch_cold, start_sora, stop_sora
 from tests.support.smtp_sink import SmtpSink
 from tests.support.waiting import wait_until
 
@@ -121,7 +122,8 @@ class RowSnapshot:
 class RecordedServer:
     """A server with the data of an installation, and with its callers."""
 
-    def __init__(self, installation: SampleInstallation, stack: ExitStack) -> None:
+    def __init__(self, installation: SampleInstallation, stack: ExitStack, first: Path | None) -> None:
+        """`first` is the clone of a release that runs until the data is entered."""
         self._installation = installation
         self._folder = Path(tempfile.mkdtemp(prefix="sora-compatible-"))
         self._ports = dict(zip((*_BASES, "lmtp"), free_ports(3), strict=True))
@@ -130,7 +132,7 @@ class RecordedServer:
         configuration = _CONFIGURATION.format(relay=stack.enter_context(DeferringRelay()).port, **places, **self._ports)
         for name, text in {**make_files(installation), "sora.toml": configuration}.items():
             (self._folder / name).write_text(text)
-        self._start_server()
+        self._start_server(first)
         stack.callback(lambda: stop_sora(self._process))
         self._operator = {"Authorization": f"Bearer {_KEY}"}
         for call in installation.list_calls():
@@ -141,13 +143,11 @@ class RecordedServer:
         self.callers = self._sign_callers_in()
         """The header fields of each caller, by the interface and the caller's name."""
         # Otherwise the audit log of a domain would be empty.
-        self._send_request(
-            "admin-api",
-            "POST",
-            f"/accounts/{ANN}/mailboxes",
-            self.callers["admin-api"]["administrator"],
-            {"name": "Notes"},
+        administrator = self.callers["admin-api"]["administrator"]
+        status, _ = self._send_request(
+            "admin-api", "POST", f"/accounts/{ANN}/mailboxes", administrator, {"name": "Notes"}
         )
+        expect(status < 300, f"{installation.name}: the administrator is answered {status}")
         # A server writes the trace and the audit log with a delay, or when it stops.
         self._restart_server()
         self._snapshot = RowSnapshot(database)
@@ -157,8 +157,11 @@ class RecordedServer:
         queue = self._ask_as_operator("GET", "/relay/queue?status=pending")["messages"]
         return next((message["id"] for message in queue if message["error"]), None)
 
-    def _start_server(self) -> None:
-        self._process = start_sora(self._folder / "sora.toml", self._folder / "log", ports=self._ports.values())
+    def _start_server(self, release: Path | None = None) -> None:
+        options: dict[str, Any] = {"ports": self._ports.values()}
+        if release is not None:
+            options |= {"command": (str(release / ".venv/bin/twistd"), *TWISTD[1:], "sora"), "launch": launch_cold}
+        self._process = start_sora(self._folder / "sora.toml", self._folder / "log", **options)
 
     def _restart_server(self) -> None:
         stop_sora(self._process)
@@ -187,9 +190,9 @@ class RecordedServer:
         origin = f"http://{_HOST}:{self._ports['admin-api']}"
         form = {"action": "sign-in", "address": HELP, "password": PASSWORD, "page": f"{origin}/dashboard"}
         fields = request((_HOST, self._ports["admin-api"]), "POST", "/dashboard/session", {"Origin": origin}, form)[2]
-        callers["administrator"] = {"Cookie": fields["Set-Cookie"].partition(";")[0], "Origin": origin}
-        if "domains" in self._installation.administrator:
-            callers["administrator"]["Sora-Domain"] = HOME
+        domain = HOME if "domains" in self._installation.administrator else "*"
+        cookie = fields["Set-Cookie"].partition(";")[0]
+        callers["administrator"] = {"Cookie": cookie, "Origin": origin, "Sora-Domain": domain}
         _, session = self._send_request("user-api", "POST", "/auth/login", {}, {"email": ANN, "password": PASSWORD})
         users = {"user": {"Authorization": f"Bearer {session['token']}"}, "anonymous-user": {}}
         return {"admin-api": callers, "user-api": users, "command": {"command": {}}}
@@ -267,25 +270,29 @@ class RecordedServer:
         return {address: sorted(found) for address, found in places.items()}
 
 
-def record_installation(installation: SampleInstallation, published: str, pattern: str) -> Iterator[tuple[str, Any]]:
+def record_installation(
+    installation: SampleInstallation, published: str, pattern: str, first: Path
+) -> Iterator[tuple[str, Any]]:
     """Yield the name and the result of each call whose name matches a pattern."""
     with ExitStack() as stack:
-        running = RecordedServer(installation, stack)
+        running = RecordedServer(installation, stack, first if installation.is_upgraded else None)
         first_places = running.trace_messages()
         yield installation.name, {"status": 0, "fields": [], "text": "", "mail": first_places}
         for call in CallPlanner(SampleValues(installation), published).list_calls():
             for caller, headers in running.callers[call.interface].items():
                 name = f"{installation.name}: {caller}: {call.action} {call.variation}".strip()
-                if matches_pattern(name, pattern):
+                if matches_pattern(name, pattern) and matches_pattern(call.action, installation.actions):
                     yield name, running.record_call(call, headers)
         expect(running.trace_messages() == first_places, f"{installation.name}: a call has left a change behind")
 
 
-def main(checkout: str, published: str, output: str, pattern: str) -> None:
+def main(checkout: str, published: str, output: str, pattern: str, first: str = "") -> None:
     warm.use_own_template(Path(checkout, ".venv/bin/python"))
     results: dict[str, Any] = {}
     for installation in INSTALLATIONS:
-        results.update(record_installation(installation, Path(published).read_text(), pattern))
+        if installation.is_upgraded and not first:
+            continue
+        results.update(record_installation(installation, Path(published).read_text(), pattern, Path(first)))
         print(f"{checkout}: the {installation.name} is done, after {len(results)} calls", flush=True)
     Path(output).write_text(json.dumps(results, indent=1))
 

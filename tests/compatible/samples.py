@@ -108,7 +108,7 @@ class SampleValues:
             ("*_profile", "mailbox", ["INBOX"]),
             ("relay *", "ids", [1]),
             ("*", "email|owner|user|to|recipient|recipients", [ANN]),
-            ("*", "alias|add_alias", new_addresses),
+            ("*", "alias|aliases|add_alias", [*new_addresses, f"new@{_NEW_DOMAIN}"]),
             ("*", "primary|remove_alias|removed_aliases", [ALIAS]),
             ("*", "successor|identifier|members|*ed_members|*ed_senders", [BOB, neighbour]),
             ("*", "targets", [BOB, neighbour, OUTSIDER]),

@@ -1,6 +1,7 @@
 """The calls of `make test-compatible`, and its report."""
 
 import io
+import re
 import sys
 from typing import Any
 
@@ -8,7 +9,7 @@ from twisted.trial import unittest
 
 from sora.administration.operations.table import OPERATIONS
 from tests.compatible.calls import CallPlanner
-from tests.compatible.differences import AcceptedDifference, list_fields, report_differences
+from tests.compatible.differences import AcceptedDifference, list_fields, read_accepted, report_differences
 from tests.compatible.installations import INSTALLATIONS
 from tests.compatible.samples import SampleValues
 from tests.published.entries import LIST_FILE
@@ -55,3 +56,10 @@ class ReportTests(unittest.SynchronousTestCase):
         accepted = AcceptedDifference([], ["call: status 500, now 200"], "It crashed.")
         self.assertEqual(self.report(make_result(500), make_result(), accepted), (0, ["accepted 1 times: It crashed."]))
         self.assertEqual(self.report(make_result(500), make_result(404), accepted)[0], 1)
+
+    def test_list_that_refuses_mail_after_pass_lists_is_accepted_for_no_release(self) -> None:
+        line = "firm: administrator: leave_account pass_lists=True: mail for board@second.example: "
+        line += "250 ann@home.example/INBOX bob@home.example/INBOX, now 550"
+        for release in ("e09277e2", "cdd1d87f", "30f59f91"):
+            patterns = [pattern for entry in read_accepted(release) for pattern in entry.lines]
+            self.assertEqual([pattern for pattern in patterns if re.fullmatch(pattern, line)], [])
