@@ -33,6 +33,9 @@ COLOURED = {
     '<p style="color: oklch(0.9 0.02 250); background: #111">Parcel</p>': [],
     '<span style="color: #336699; background: #fdf6e3">Parcel</span>': [],
     '<div style="background: #111"><h2 style="color: #fff">A</h2><p style="color: #ccc">Parcel</p></div>': [],
+    '<p style="color: #1f497d">Now <span style="color: red">900 euros</span></p>': ["31, 73, 125", "255, 0, 0"],
+    '<p style="color: #64748b">See <a href="https://example.net/">our terms</a></p>': [],
+    '<h2 style="color: #111">Terms</h2><p style="color: #555">Parcel</p>': [],
     'Pay <b style="color: red">immediately</b>': ["255, 0, 0"],
     '<p style="color: #eee; background: #111">Pay <span style="color: #ff0">now</span></p>': ["134, 134, 0"],
     'Pay <span style="color: black; background: yellow">today</span>': ["0, 0, 0", "255, 255, 0"],
@@ -40,6 +43,12 @@ COLOURED = {
     '<table style="color: #eee; background: #111"><tr><td>Sum<td style="color: red">-5000</table>': ["255, 0, 0"],
 }
 """Pastes, and the colours that leave."""
+COPY_ALL = f"""((type) => {{
+  const clipboardData = new DataTransfer();
+  getSelection().selectAllChildren({FIELD});
+  {FIELD}.dispatchEvent(new ClipboardEvent(type, {{ clipboardData, cancelable: true }}));
+  return [clipboardData.getData("text/plain"), clipboardData.getData("text/html")];
+}})"""
 IS_TYPING_PLAIN = "!getSelection().focusNode.parentElement.closest('.text :is(b, font, [style*=color])')"
 
 
@@ -120,6 +129,26 @@ class PastingTests(WebmailTests):
                 markup, text, _ = self.take_draft(user)
                 self.assertEqual(re.findall(r"color: \w+\((.*?)\)", markup), colours, markup)
                 self.assertNotIn("\ufeff", markup + text)
+            forget_policy_notes(user)
+
+        await self.visit(visit)
+
+    async def test_lone_heading_becomes_bold_text_and_is_copied_without_an_invisible_character(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            user.sign_in()
+            begin_message(user, "zoe@example.net")
+            user.browser.run(f"{FIELD}.replaceChildren(), {FIELD}.focus()")
+            user.browser.write("Order ")
+            paste(user, '<h1 style="font-weight: 300">Chair 7</h1>')
+            user.browser.write(" today")
+            for action in ("copy", "cut"):
+                text, markup = user.browser.run(f"{COPY_ALL}('{action}')")
+                self.assertEqual(text, "Order Chair 7 today")
+                self.assertRegex(markup, "<b>Chair 7</b>")
+                self.assertNotRegex(markup, "<h1|\ufeff")
+            self.assertEqual(user.browser.run(f"{FIELD}.textContent"), "")
+            paste(user, "<h1>Chair 7</h1><p>It has wheels.</p>")
+            self.assertIn("<h1", self.take_draft(user)[0])
             forget_policy_notes(user)
 
         await self.visit(visit)

@@ -4,7 +4,7 @@ import { accountOf, call, offers } from "../jmap/connection.js";
 import { state } from "../store.js";
 import { listedMailbox } from "./conversations.js";
 import { listThread } from "./emails.js";
-import { isOwnAddress, listIdentities, loadIdentities } from "./identities.js";
+import { hasIdentity, listIdentities, loadIdentities } from "./identities.js";
 import { isOfOthers, ownerName } from "./mailboxes.js";
 
 const TRIED_MAX = 10; // addresses of one conversation
@@ -24,8 +24,7 @@ export async function provideTeamSenders() {
   const recipients = listThread(state.route.thread).flatMap((email) => [...(email.to ?? []), ...(email.cc ?? [])]);
   const domain = `@${owner.split("@").at(-1)}`;
   const addresses = [owner, ...recipients.map(({ email }) => email.toLowerCase().replace(/\+[^@]*@/, "@"))];
-  const hasIdentity = (email) => isOwnAddress({ email }) || listIdentities().some((one) => one.email === email);
-  const isWanted = (email) => email.endsWith(domain) && !refused.has(email) && !hasIdentity(email);
+  const isWanted = (email) => email.endsWith(domain) && !refused.has(email) && !hasIdentity({ email });
   if (!addresses.some(isWanted)) return;
   // Another tab may have made them.
   await loadIdentities();
