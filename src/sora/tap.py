@@ -23,6 +23,11 @@ class Options(usage.Options):
         ["try", None, "With the embedded defaults: create accounts to try sora with, and print how to use it."],
     ]
 
+    def parseArgs(self, *words: str) -> None:
+        """Refuse words that are not options. Raises `usage.UsageError`."""
+        if words:
+            raise usage.UsageError(f"unexpected argument {words[0]}; to name a configuration file, write --config FILE")
+
     def postOptions(self) -> None:
         """Parse the ports. Raises `usage.UsageError`."""
         from sora.app.ports import parse_ports

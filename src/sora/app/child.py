@@ -185,7 +185,8 @@ class ChildServer:
         shorten_trial_log(orders.configuration)
         server_log.start_threads()
         server_log.log_settings.slot = orders.slot
-        globalLogBeginner.beginLoggingTo([server_log.observer()], redirectStandardIO=False)
+        # The buffer has what the parent logged before the fork, and has printed itself.
+        globalLogBeginner.beginLoggingTo([server_log.observer()], discardBuffer=True, redirectStandardIO=False)
         self._figures = ProcessFigures(orders.slot)
         if orders.state is not None:
             self._postgres_bond = EmbeddedPostgresBond(orders.state)

@@ -130,8 +130,8 @@ class ParentServer(ServerService):
         self._api_sockets.bind()
         # Clients need not wait for the jobs.
         await self.supervisor.start(last=process_channel.JOBS_SLOT)
-        for address in (*self.sockets.addresses, *self._api_sockets.addresses):
-            self.log.info("listening on {address}", event="listening", address=address)
+        for name, address in (self.sockets.addresses | self._api_sockets.addresses).items():
+            self.log.info("listening on {address} ({server})", event="listening", address=address, server=name)
         self.serve_metrics()
 
     def print_demo_commands(self) -> None:

@@ -10,12 +10,10 @@ from decimal import Decimal
 from typing import Final
 
 from sora.core import account_name
-from sora.core.units import parse_size
+from sora.core.units import QUOTA_MIN, parse_size
 from sora.protocols.sasl.passwords import find_problem
 
 BLANKS: Final = " \t\n\u00a0\u200b\u202f\ufeff"
-QUOTA_MIN: Final = 65_536
-"""The smallest quota in octets. A smaller number probably lacks its unit."""
 NAME_MAX: Final = 200
 _NULLS: Final = frozenset({"NULL", "\\N"})
 """How databases export a missing value."""

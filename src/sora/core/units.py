@@ -7,6 +7,8 @@ _SIZE = re.compile(r"\s*+(\d++)\s*+([kmgt]?)(?:i?b)?\s*+\Z", re.IGNORECASE)
 _SIZE_UNITS: Final = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3, "t": 1024**4}
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)\s*(ms|us|s|m|h|d|w)")
 _DURATION_UNITS: Final = {"us": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0, "w": 604800.0}
+QUOTA_MIN: Final = 65_536
+"""The smallest useful quota in octets. A smaller number probably lacks its unit."""
 
 
 def parse_size(text: str) -> int:

@@ -21,6 +21,7 @@ from sora.config.tls import CertificateFilesSection
 from sora.core.errors import ConfigurationInvalid
 from sora.core.listening import UnixAddress
 from sora.core.log_output import LogDestination, parse_log_output
+from sora.core.units import QUOTA_MIN
 from sora.storage.postgres.connection import trust
 
 if TYPE_CHECKING:
@@ -79,6 +80,9 @@ def check_configuration(configuration: Configuration, *, certificates: bool = Tr
     yield from _check_directories(configuration)
     yield from _check_exposure(configuration)
     yield from _check_cluster(configuration)
+    if (size := configuration.quota.storage) and size < QUOTA_MIN:
+        text = f'is only {size} bytes, so most mail is refused; for megabytes, write "{size}mb"'
+        yield _make_warning("quota.storage", text)
 
 
 # ------------------------------------------------------------ certificates

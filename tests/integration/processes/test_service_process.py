@@ -148,7 +148,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         stop_sora(process)
         lines = [json.loads(line) for line in self.log.read_text().splitlines()]
         self.assertIn(
-            (f"listening on 127.0.0.1:{self.imap}", "info"), {(one["message"], one["level"]) for one in lines}
+            (f"listening on 127.0.0.1:{self.imap} (imap)", "info"), {(one["message"], one["level"]) for one in lines}
         )
         # With twistd's --logfile option, the log goes there in twistd's format.
         self.log.write_text("")

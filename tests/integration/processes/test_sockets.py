@@ -97,7 +97,7 @@ class SharedTests(unittest.TestCase):
         self.assertEqual(len({one["imap"].getsockname() for one in mine}), 1)
         self.assertEqual(len({one["imap"].fileno() for one in mine}), 3)
         self.assertEqual(len({one["lmtp"].fileno() for one in mine}), 1)
-        self.assertEqual(sockets.find_plain_address("imap"), sockets.addresses[0])
+        self.assertEqual(sockets.find_plain_address("imap"), sockets.addresses["imap"])
         sockets.close()
         self.assertFalse(Path(self.path.path).exists())
 

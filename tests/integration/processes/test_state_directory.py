@@ -26,9 +26,9 @@ class StateDirectoryTests(ProcessTests):
         done = warm.run("sora-admin", *arguments, cwd=cwd, env=environment(self.directory), expect=code)
         return done.stdout + done.stderr
 
-    def serve(self, cwd: Path, *options: str) -> Program:
+    def serve(self, cwd: Path, *options: str, start: tuple[str, ...] = TWISTD_WITH_LOGGER) -> Program:
         with self.log.open("ab") as log:
-            words = (*TWISTD_WITH_LOGGER, "sora", "--try", "--config", str(self.config), *options)
+            words = (*start, "sora", "--try", "--config", str(self.config), *options)
             process = Program(*words, stdout=log, stderr=log, cwd=cwd)
         self.addCleanup(self.stop, process)
         wait_until_listening(self.imap, process, self.log)
@@ -60,8 +60,12 @@ class StateDirectoryTests(ProcessTests):
         make_state(kept)
         self.stop(self.serve(self.directory, "--state", str(kept)))
         made = (kept / "demo-password").read_text()
-        self.stop(self.serve(self.work))
-        self.assertIn(f'write state = "{kept}" into [embedded] of {self.config}', self.log.read_text())
+        self.log.write_text("")
+        # Only twistd's own log lets the workers be forked with the parent's early messages.
+        process = self.serve(self.work, start=("twistd", "--nodaemon", "--pidfile="))
+        self.wait_for_log("listening on")
+        self.stop(process)
+        self.assertEqual(self.log.read_text().count(f'write state = "{kept}" into [embedded] of {self.config}'), 1)
         self.assertEqual((kept / "demo-password").read_text(), made)
         self.assertFalse((self.directory / "var").exists())
         said = self.admin("accounts", "list", "--config", str(self.config), cwd=self.work, code=2)

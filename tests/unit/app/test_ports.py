@@ -36,6 +36,10 @@ class PortsTests(unittest.SynchronousTestCase):
             error = self.assertRaises(usage.UsageError, Options().parseOptions, ["--ports", f"lmtp=5 {wrong}"])
             self.assertIn(f"--ports: {wrong} is not a server name with a port", str(error))
 
+    def test_file_without_an_option_is_refused_with_the_name_of_the_option(self) -> None:
+        error = self.assertRaises(usage.UsageError, Options().parseOptions, ["etc/sora.toml"])
+        self.assertIn("--config FILE", str(error))
+
     def test_port_in_use_error_suggests_another_port(self) -> None:
         told = TakenAddressComplaint(TcpAddress("127.0.0.1", 1143))
         configuration = parse_configuration("")

@@ -1,4 +1,4 @@
-"""Tests of the warnings about files that a configuration refers to."""
+"""Tests of the warnings about a configuration, and the files that it refers to."""
 
 from datetime import timedelta
 from pathlib import Path
@@ -6,7 +6,7 @@ from pathlib import Path
 from twisted.trial import unittest
 
 from sora.config.load import parse_configuration
-from sora.host.configuration_check import check_configuration
+from sora.host.configuration_check import RemarkSeverity, check_configuration
 from tests.unit.net.authorities import Authority
 
 
@@ -39,3 +39,10 @@ class CertificateTests(unittest.SynchronousTestCase):
         ):
             with self.subTest(since=since, left=left):
                 self.assertEqual(any("expires on" in one for one in self.list_warnings(since, left)), is_warned)
+
+
+class QuotaTests(unittest.SynchronousTestCase):
+    def test_config_check_warns_of_a_quota_that_probably_lacks_its_unit(self) -> None:
+        for size, expected in (("2048", [RemarkSeverity.WARNING]), ('"2048mb"', []), ("1073741824", [])):
+            remarks = check_configuration(parse_configuration(f"[quota]\nstorage = {size}\n", None))
+            self.assertEqual([one.weight for one in remarks if one.where == "quota.storage"], expected, size)

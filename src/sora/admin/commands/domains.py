@@ -1,5 +1,7 @@
 """`sora-admin domains`: links domains to one organisation, manages alias domains, and removes domains."""
 
+import sys
+from contextlib import suppress
 from itertools import chain
 
 import click
@@ -10,7 +12,9 @@ from sora.admin.commands.accounts import warn_of_kept_domain, warn_of_refused_do
 from sora.admin.invocation import Invocation, exit_refused, exit_with_error, pass_invocation
 from sora.admin.parameters import check_domain_known, domain_callback, make_callback
 from sora.admin.terminal import confirm, json_option, print_json, print_note, print_text, yes_option
+from sora.administration.operations.accounts import list_domains
 from sora.administration.operations.domain_links import (
+    DomainLinks,
     Organisation,
     add_alias_domain,
     link_domains,
@@ -19,7 +23,7 @@ from sora.administration.operations.domain_links import (
     rename_domain,
     unlink_domain,
 )
-from sora.core.errors import SoraError
+from sora.core.errors import NotPermitted, SoraError
 from sora.host.setup.root_alias import parse_root_recipient
 
 domain_argument = click.argument("domain", callback=domain_callback)
@@ -27,7 +31,23 @@ domain_argument = click.argument("domain", callback=domain_callback)
 
 @click.group()
 def domains() -> None:
-    """Link the domains of one organisation, make one an alias of another, rename or remove one."""
+    """Link the domains of one organisation, make one an alias of another, rename or remove one.
+
+    A domain needs no command of its own: it begins with its first account.
+    """
+
+
+async def _list_unlinked_domains(api: OperationCaller, links: DomainLinks) -> list[str]:
+    """Return the domains with accounts that are neither linked nor an alias. Only the provider may see them."""
+    names: list[str] = []
+    after: str | None = ""
+    with suppress(NotPermitted):
+        while after is not None:
+            page = await api(list_domains, after=after)
+            names += [one.domain for one in page.domains]
+            after = page.next_after
+    named = {*chain(*(one.domains for one in links.organisations)), *(alias.domain for alias in links.aliases)}
+    return [name for name in names if name not in named]
 
 
 @reads_only()
@@ -35,8 +55,13 @@ def domains() -> None:
 @json_option
 @pass_invocation
 def list_links(invocation: Invocation, *, as_json: bool) -> None:
-    """List linked domains and alias domains."""
-    links = invocation.call(list_domain_links)
+    """List linked domains and alias domains, and at a terminal also all other domains."""
+
+    async def work(api: OperationCaller) -> tuple[DomainLinks, list[str]]:
+        links = await api(list_domain_links)
+        return links, await _list_unlinked_domains(api, links) if sys.stdout.isatty() and not as_json else []
+
+    links, unlinked = invocation.run_with_api(work)
     if as_json:
         print_json(links)
         return
@@ -44,7 +69,9 @@ def list_links(invocation: Invocation, *, as_json: bool) -> None:
         print_text(f"linked: {', '.join(organisation.domains)}")
     for alias in links.aliases:
         print_text(f"{alias.domain} is an alias of {alias.main_domain}")
-    if not (links.organisations or links.aliases):
+    for domain in unlinked:
+        print_text(f"not linked: {domain}")
+    if not (links.organisations or links.aliases or unlinked):
         print_note("no domains are linked, and none is an alias")
 
 

@@ -27,6 +27,7 @@ from sora.host.checks.dns_checks import check_dns
 from sora.host.checks.examined_service import (
     NO_DATABASE,
     ONLY_PROXIES,
+    ONLY_TRIAL,
     DoctorFinding,
     ExaminedService,
     PartialCheck,
@@ -83,6 +84,15 @@ CHECKS: Final[dict[str, Check]] = {
 """All checks in the order in which they run. Functions that are not coroutines may block."""
 BACKEND_CHECKS: Final = (check_mail, check_attachments, check_journal, check_backups)
 """The checks that have nothing to examine on a proxy."""
+MAIL_HOST_CHECKS: Final = (
+    *(check_ports, check_certificates, check_mail, check_dns, check_relay, check_forwards),
+    *(check_queue, check_attachments, check_disk, check_clock, check_backups),
+)
+"""The checks whose advice would change the computer, and that a trial therefore skips."""
+TRIAL_NOTICE: Final = (
+    "This is a trial: it exchanges no mail with other computers, so the checks of a mail host are skipped.\n"
+    "For real mail, follow start/first-host.md of the manual."
+)
 DOMAINS_MAX: Final = 20
 """Domains that are examined if none is named."""
 AUDIT_TIMEOUT: Final = 5.0
@@ -106,6 +116,8 @@ async def run_checks(
     service = await examine_service(
         invocation.load_configuration(), invocation.config, reactor, open_storage, domains, dns_server
     )
+    if service.is_trial:
+        success = "the trial works"
     try:
         names = list(checks)
         for name in names:
@@ -123,6 +135,8 @@ async def run_checks(
     if not as_json:
         problems = f"errors: {counts[RemarkSeverity.ERROR]}, warnings: {counts[RemarkSeverity.WARNING]}"
         print_text(f"\n{problems if counts else success}")
+        if service.is_trial:
+            print_text(TRIAL_NOTICE)
     return not counts[RemarkSeverity.ERROR]
 
 
@@ -130,6 +144,8 @@ async def run_check(check: Check, service: ExaminedService) -> list[DoctorFindin
     """Run a check. If it fails itself, return that as its finding."""
     if check in BACKEND_CHECKS and service.is_on_proxy:
         return [ONLY_PROXIES]
+    if check in MAIL_HOST_CHECKS and service.is_trial:
+        return [ONLY_TRIAL]
     try:
         if inspect.iscoroutinefunction(check):
             return await check(service)  # type: ignore[no-any-return]

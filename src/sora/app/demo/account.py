@@ -12,6 +12,7 @@ import attrs
 from sora.app.demo.messages import store_demo_messages, store_team_message
 from sora.app.demo.settings import has_trial_settings, shorten_trial_log
 from sora.config.auth import AuthSection
+from sora.config.location import DEMO_PASSWORD_FILE
 from sora.config.model import Configuration
 from sora.config.servers import HTTP_API, USER_API
 from sora.core.account_states import AccountKind
@@ -27,7 +28,6 @@ from sora.storage.interfaces.mail_store import MailStore
 DEMO_ADDRESS: Final = "demo@example.org"
 COLLEAGUE_ADDRESS: Final = "ben@example.org"
 TEAM_ADDRESS: Final = "support@example.org"
-PASSWORD_FILE: Final = "demo-password"  # noqa: S105  a file's name
 
 
 class ServerAddresses(Protocol):
@@ -77,7 +77,7 @@ def _uses_embedded_defaults(configuration: Configuration) -> bool:
 
 
 def _get_password_path(configuration: Configuration) -> Path:
-    return configuration.embedded.state.absolute() / PASSWORD_FILE
+    return configuration.embedded.state.absolute() / DEMO_PASSWORD_FILE
 
 
 def _write_new_password(file: Path) -> str:
@@ -119,6 +119,7 @@ def _print_commands(configuration: Configuration, addresses: ServerAddresses, fi
         "# Deliver a message:",
         f'python3 -c "{send}"',
         *_list_reading_lines(imap, addresses.find_plain_address("pop3"), file),
+        *_list_admin_lines(configuration),
         "# Everything is stored here:",
         f"ls {_quote_path(file.parent)}",
         "",
@@ -146,6 +147,17 @@ def _list_reading_lines(imap: TcpAddress, pop3: TcpAddress | None, file: Path) -
             "print(b'\\n'.join(c.retr(c.stat()[0])[1]).decode(errors='replace'))"
         )
         yield f'python3 -c "{program}" < {_quote_path(file)}'
+
+
+def _list_admin_lines(configuration: Configuration) -> Iterator[str]:
+    """Yield two commands of `sora-admin` that work in any directory, each after its comment."""
+    program = Path(sys.executable).with_name("sora-admin")
+    if has_trial_settings(configuration) and program.exists():
+        start = f"{_quote_path(program)} --state {_quote_path(configuration.embedded.state.absolute())}"
+        yield "# List the accounts:"
+        yield f"{start} accounts list"
+        yield "# Create one; it asks for the password:"
+        yield f"{start} accounts create --email cara@example.org"
 
 
 def _list_link_lines(configuration: Configuration, addresses: ServerAddresses, file: Path) -> Iterator[str]:

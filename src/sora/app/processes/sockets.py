@@ -68,9 +68,9 @@ class WorkerSockets:
         return {name: served.sockets[slot] for name, served in self._bound.items()}
 
     @property
-    def addresses(self) -> list[Address]:
-        """The addresses that are bound, with the ports that the system chose."""
-        return [listeners.get_bound_address(served.sockets[0], served.address) for served in self._bound.values()]
+    def addresses(self) -> dict[str, Address]:
+        """The addresses that are bound, with the ports that the system chose, by server name."""
+        return {name: listeners.get_bound_address(one.sockets[0], one.address) for name, one in self._bound.items()}
 
     def find_plain_address(self, type: str) -> TcpAddress | None:
         """Return the TCP address without TLS of the first server of a type, or None."""

@@ -43,6 +43,7 @@ def make_listener(server: ServerSection, factory: Any, reactor: Reactor, **optio
         factory,
         server.listen_address,
         reactor=reactor,
+        server=server.name,
         backlog=server.listen_backlog,
         socket_mode=server.socket_mode,
         socket_group=server.socket_group,

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 import attrs
 
 from sora.config.host_role import HostRole, find_host_role
-from sora.config.location import format_config_option
+from sora.config.location import DEMO_PASSWORD_FILE, format_config_option
 from sora.config.model import Configuration
 from sora.host.configuration_check import RemarkSeverity
 from sora.host.setup.sender_rewriting import REVERSE_MAP
@@ -51,6 +51,7 @@ class UnmailedFinding(DoctorFinding):
 
 
 NO_DATABASE: Final = SkippedCheck(RemarkSeverity.INFO, "this host has no database that can be opened", "")
+ONLY_TRIAL: Final = SkippedCheck(RemarkSeverity.INFO, "a trial does not need that", "")
 ONLY_PROXIES: Final = SkippedCheck(RemarkSeverity.INFO, "this host runs only proxies: check that on a backend", "")
 
 
@@ -110,6 +111,11 @@ class ExaminedService:
     def is_on_proxy(self) -> bool:
         """Whether this host runs only proxies, and lacks a store."""
         return find_host_role(self.configuration) is not HostRole.STORE
+
+    @property
+    def is_trial(self) -> bool:
+        """Whether this is the server of `make run`, which is not meant to be a mail host."""
+        return self.config is None and (self.configuration.embedded.state / DEMO_PASSWORD_FILE).exists()
 
     def format_command(self, words: str) -> str:
         """Return a command line of `sora-admin` that uses the same configuration file."""

@@ -100,6 +100,8 @@ def check_server(service: ExaminedService) -> list[DoctorFinding]:
     """Check whether the server serves."""
     if service.server_problem is None:
         return []
+    if service.is_trial:
+        return [make_error(service.server_problem, "start the trial again with `make run`")]
     if service.server_problem in (DATABASE_SILENT, DATABASE_UNWRITABLE):
         step = "check that PostgreSQL runs and that its disk has space; `journalctl --unit sora` has the reason"
         return [make_error(service.server_problem, step)]

@@ -338,6 +338,13 @@ class QuotaTests(CliTestCase):
         self.run_ok("accounts", "update", "--email", USER, "--quota", "none")
         self.assertEqual(self.limits(), QuotaLimits(messages=200, mailboxes=20))
 
+    def test_small_quota_without_a_unit_is_set_with_a_warning(self) -> None:
+        self.create()
+        for size, is_warned in (("500mb", False), ("2kb", False), ("10000000", False), ("500", True)):
+            result = self.admin("quota", "set", "--email", USER, "--storage", size)
+            self.assertEqual((result.exit_code, "write 500mb" in result.stderr), (0, is_warned), size)
+        self.assertEqual(self.limits().storage, 500)
+
     def test_cli_refuses_a_quota_of_zero_and_suggests_the_value_none(self) -> None:
         self.create()
         for command in (

@@ -6,7 +6,8 @@ import os
 from twisted.internet.defer import succeed
 
 from sora.admin import parameters
-from sora.admin.doctor import examination
+from sora.admin.doctor import command, examination
+from sora.config.location import DEMO_PASSWORD_FILE
 from sora.core.errors import Temporary
 from sora.host.checks.examined_service import DoctorFinding, ExaminedService, make_error, make_warning
 from tests.unit.admin.cli_case import CliTestCase
@@ -64,6 +65,23 @@ class CommandTests(CliTestCase):
         heads = [line.partition(":")[0] for line in result.stdout.splitlines()[:4]]
         self.assertEqual(heads, [*(f"skipped  {name}" for name in names), "error    storage"])
         self.assertEqual(result.exit_code, 1)
+
+    def test_doctor_on_a_trial_says_so_and_skips_the_checks_of_a_mail_host(self) -> None:
+        self.patch(examination, "CHECKS", ALL_CHECKS)
+        self.patch(command, "CONFIG", self.folder / "missing.toml")
+        (self.folder / DEMO_PASSWORD_FILE).touch()
+        output = self.admin("doctor", "--state", str(self.folder)).stdout
+        self.assertIn("This is a trial", output)
+        self.assertIn("skipped  dns: a trial does not need that", output)
+        self.assertIn("start the trial again with `make run`", output)
+        self.assertNotRegex(output, "apt-get|systemctl|postfix|quickstart")
+
+    def test_former_trial_with_a_configuration_file_is_examined_as_a_mail_host(self) -> None:
+        (self.folder / DEMO_PASSWORD_FILE).touch()
+        self.patch(examination, "MAIL_HOST_CHECKS", (find_problems,))
+        output = self.admin("doctor", "ports", "-c", str(self.config), "--state", str(self.folder)).stdout
+        self.assertIn("it is broken", output)
+        self.assertNotIn("trial", output)
 
     def test_doctor_suggests_sudo_to_a_user_without_permissions(self) -> None:
         self.patch(os, "access", lambda _, mode: mode != os.X_OK)
