@@ -30,6 +30,8 @@ from sora.migration.safe_files import (
 NEW_FOLDER: Final = "new"
 _LOADED_OCTETS_MAX: Final = 33_554_432
 """Octets of decompressed messages that are held in memory together."""
+_SIGNATURE_VERSION: Final = 2
+"""Folders with signatures of version 1.3 are compared once more, because their UIDs may be in conflict."""
 
 
 @attrs.frozen
@@ -97,7 +99,7 @@ def make_signature(root: int, path: str) -> str:
             except OSError:
                 times.append(0)
     newest = datetime.fromtimestamp(max(times) / 1e9, UTC)
-    return "" if (datetime.now(UTC) - newest).total_seconds() < 2 else " ".join(map(str, times))
+    return "" if (datetime.now(UTC) - newest).total_seconds() < 2 else " ".join(map(str, (_SIGNATURE_VERSION, *times)))
 
 
 def list_file_names(root: int, path: str) -> Collection[str] | None:

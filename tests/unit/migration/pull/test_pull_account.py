@@ -4,7 +4,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from sora.mail.account_report import AccountReport
 from sora.migration.pull import pull_account
-from sora.migration.pull.pull_mailbox import LATE_UID_GAP
+from sora.migration.uid_conflicts import LATE_UID_GAP
 from tests.unit.migration.maildir.account import ANN
 from tests.unit.migration.pull.imap_service import OMIT, ImapService, ServiceCase, make_mail
 
