@@ -102,7 +102,13 @@ def migrate_dovecot(
         exit_refused(str(error))
     size_max = message_max or configuration.limits.message_max
     options = ImportOptions(
-        size_max=size_max, preserve_uids=True, delete=True, is_part_of_move=True, dry_run=dry_run, **chosen
+        size_max=size_max,
+        preserve_uids=True,
+        delete=True,
+        is_part_of_move=True,
+        copied_users=frozenset(map(str.lower, user_names)),
+        dry_run=dry_run,
+        **chosen,
     )
 
     async def work(run: "BulkRun") -> bool:

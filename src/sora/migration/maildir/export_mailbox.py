@@ -59,6 +59,8 @@ class ExportOptions:
     """Whether the account has moved to Dovecot. Then only messages that arrived here since are exported."""
     returns: bool = False
     """Whether Dovecot uses the Maildir. Then the mailbox here skips the UIDs that Dovecot has assigned."""
+    user_names: dict[str, str] = attrs.Factory(dict)
+    """The names by which Dovecot knows the users who have rights, by their addresses here."""
     gap: int = 0
     """The number of UIDs that Dovecot must skip, because messages that still arrive here may get them."""
     with_held_mail: bool = False
