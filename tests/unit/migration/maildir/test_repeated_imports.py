@@ -14,6 +14,7 @@ from sora.migration.maildir.move_record import list_omitted_users
 from sora.migration.maildir.scripts import ScriptListing, find_scripts, write_scripts
 from sora.migration.maildir.state_database import FILE_NAME, remove_state
 from sora.migration.settings_merge import SettingsMerge
+from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from tests.integration.admin.dovecot_maildir import mail
 from tests.unit.migration.maildir.account import ANN, AccountCase
 
@@ -240,6 +241,15 @@ class SettingsTests(RepeatedImportCase):
             self.assertEqual((self.run_round().problems, self.read_scripts().active), ([], "away"))
             link.unlink()
         self.assertIn("no link marks a script as active", self.run_round().remarks[0])
+
+    def test_export_names_a_forward_and_a_script_that_dovecot_cannot_run(self) -> None:
+        self.assertNotRegex(" ".join(self.export_maildir(sieve_path=str(self.sieve)).remarks), "filter|forward")
+        write_scripts(self.sieve, {"away": b'require ["copy", "mailboxid"]; keep;'}, "away")
+        self.run_round()
+        forward = ForwardRow(targets=(ForwardTarget("deputy@example.net"),))
+        self.get_result(self.store.accounts.set_forward(self.account.id, forward))
+        remarks = self.export_maildir(sieve_path=str(self.sieve)).remarks
+        self.assertRegex(" ".join(remarks), "filter away: .* requires mailboxid forward: .* deputy@example.net")
 
     def test_export_translates_names_only_if_the_separator_is_named(self) -> None:
         self.made.mailbox(".Work.Acme", 1_600_000_003, uid_next=1)
