@@ -1,0 +1,56 @@
+"""A long transaction in one mailbox, such as a large COPY, does not hold up the changes of other accounts."""
+
+from collections.abc import Callable
+from typing import Any
+
+from twisted.internet import reactor
+from twisted.internet.defer import Deferred, gatherResults
+from twisted.internet.task import deferLater
+
+from sora.core.flags import SEEN, FlagChangeMode
+from sora.core.ids import MailboxId
+from sora.storage.interfaces.model import FlagChange, NewMailbox
+from sora.storage.postgres.connection import batch
+from tests.contract.mail import new_message
+from tests.integration.database import DatabaseTests, server
+
+
+class LockedMailboxTests(DatabaseTests):
+    pool_max = 4
+
+    async def _set_up(self) -> None:
+        self.patch(batch, "_COMMIT_PATIENCE", 0.0)
+        await super()._set_up()
+        self.locked, self.other = [await self.create_inbox(name) for name in ("anna", "bert")]
+
+    async def create_inbox(self, name: str) -> MailboxId:
+        account = await self.store.accounts.create(f"{name}@example.org", "hash", [NewMailbox("INBOX")])
+        inbox = (await self.store.mailboxes.find(account, "INBOX")).id
+        await self.store.messages.insert([new_message(inbox)])
+        return inbox
+
+    async def assert_other_mailbox_is_served(self, change: "Callable[[MailboxId], Deferred[Any]]") -> None:
+        connection = server().connect(self.settings.name)
+        self.addCleanup(connection.close)
+        connection.cursor().execute("BEGIN; SELECT FROM mailboxes WHERE id = %s FOR NO KEY UPDATE", (self.locked,))
+        waiting = []
+        for _ in range(3):
+            waiting.append(change(self.locked))
+            # Each gets the turns in which it would become a batch of its own.
+            for _ in range(5):
+                await deferLater(reactor, 0)
+        answered: list[Any] = []
+        for one in waiting:
+            one.addBoth(answered.append)
+        await change(self.other)
+        self.assertEqual(answered, [])
+        connection.cursor().execute("COMMIT")
+        await gatherResults(waiting)
+        self.assertEqual([type(answer) for answer in answered], [list] * 3)
+
+    async def test_delivery_is_stored_while_several_wait_for_another_mailbox(self) -> None:
+        await self.assert_other_mailbox_is_served(lambda mailbox: self.store.messages.insert([new_message(mailbox)]))
+
+    async def test_flag_is_stored_while_several_changes_wait_for_another_mailbox(self) -> None:
+        change = FlagChange((1,), FlagChangeMode.ADD, SEEN, ())
+        await self.assert_other_mailbox_is_served(lambda mailbox: self.store.messages.store_flags(mailbox, [change]))
