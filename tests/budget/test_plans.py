@@ -5,6 +5,7 @@ statistics show whether a big table was scanned. They include the statements ins
 """
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 from twisted.internet.defer import Deferred
@@ -14,7 +15,7 @@ from sora.core.criteria import SearchCriteria
 from sora.core.flags import DELETED, SEEN, FlagChangeMode
 from sora.core.ids import AccountId, BodyId, MailboxId, ModSeq, Uid
 from sora.core.uidset import UidSet
-from sora.storage.interfaces.model import Actor, FetchWant, FlagChange, MailboxByName, RetryCheck
+from sora.storage.interfaces.model import Actor, FetchWant, FlagChange, MailboxByName, NewMailbox, RetryCheck
 from tests.contract.mail import new_message
 from tests.integration.database import DatabaseTests
 from tests.support.long import long_test
@@ -214,6 +215,46 @@ class PlanTests(DatabaseTests):
         # The statistics do show a sequential scan.
         await self.store.pool.query("SELECT count(*) FROM messages WHERE size = 1")
         self.assertEqual((await self.count_sequential_scans())["messages"], before["messages"] + 1)
+
+
+class YoungDatabaseTests(DatabaseTests):
+    """A database that was last analysed while it had one message."""
+
+    pool_max = 1
+    needs_new_database = True
+
+    async def count_scanned_messages(self) -> int:
+        await self.store.pool.query("SELECT pg_stat_force_next_flush()")
+        await self.store.pool.query("SELECT 1")
+        return int(self.sql("SELECT seq_tup_read FROM pg_stat_user_tables WHERE relname = 'messages'")[0][0])
+
+    @long_test
+    async def test_copy_store_and_expunge_of_many_messages_do_not_scan_the_table(self) -> None:
+        account = await self.store.accounts.create("anna@example.org", "hash", [NewMailbox("INBOX")])
+        inbox, messages = (await self.store.mailboxes.find(account, "INBOX")).id, self.store.messages
+        actor = Actor(account, "anna@example.org", "imap", "s")
+        await messages.insert([new_message(inbox)])
+        self.sql("ANALYZE messages")
+        uids, scanned = [Uid(1)], {}
+        while len(uids) < 1_000:
+            first = (await self.store.mailboxes.find(account, "INBOX")).uid_next
+            copies = [Uid(uid) for uid in range(first, first + 2 * len(uids))]
+            spare = copies[len(uids) :]
+            for name, operation in (
+                ("copy", partial(messages.copy, inbox, uids, inbox)),
+                ("copy again", partial(messages.copy, inbox, uids, inbox)),
+                (
+                    "store",
+                    partial(messages.store_flags, inbox, [FlagChange(spare, FlagChangeMode.ADD, DELETED, ("A",))]),
+                ),
+                ("expunge", partial(messages.expunge, inbox, spare, actor)),
+            ):
+                before = await self.count_scanned_messages()
+                await operation()
+                scanned[name] = await self.count_scanned_messages() - before
+            uids += copies[: len(uids)]
+        self.assertEqual(self.sql("SELECT count(*) FROM messages"), [(len(uids),)])
+        self.assertEqual(scanned, dict.fromkeys(scanned, 0))
 
 
 class CheckConstraintTests(DatabaseTests):
