@@ -153,7 +153,7 @@ class AppendTests(DeliverCase):
             pauses.append(described[:])
 
         mails = [NewMail(b"x" * size) for size in (1, 2, 3)]
-        done = self.appender.append_all(self.box, mails, account=self.owner, address="a@example.org", pause=pause)
+        done = self.appender.prepare_messages(self.box, mails, account=self.owner, address="a@example.org", pause=pause)
         self.assertEqual(len(self.run_now(done)), 3)
         self.assertEqual(pauses, [[1], [1, 2]])
 
