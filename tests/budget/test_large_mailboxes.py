@@ -10,6 +10,7 @@ from sora.mail.emails import email_columns, email_list
 from sora.mail.emails.email_columns import EmailColumns
 from tests.budget.counting import MESSAGES
 from tests.budget.jmap_budget_case import JmapBudgetTestCase
+from tests.budget.round_trip_case import append
 from tests.support.long import long_test
 
 ITERATED_MAX = MESSAGES // 3
@@ -113,3 +114,16 @@ class LargeMailboxTests(JmapBudgetTestCase):
             await client.ask("STORE 900 +FLAGS.SILENT (\\Deleted)")
             self.assertEqual((await client.ask("EXPUNGE"))[0].strip(), b"* 900 EXPUNGE")
             self.check_reads("EXPUNGE")
+
+    async def test_search_and_fetch_of_flags_look_up_few_messages_after_unannounced_changes(self) -> None:
+        client, other = await self.signed_in("SELECT INBOX"), await self.signed_in("SELECT INBOX")
+        await other.ask("STORE 500 +FLAGS (\\Flagged \\Deleted Work)")
+        await client.ask("NOOP")
+        for change in (append(MESSAGES, "INBOX"), "EXPUNGE"):
+            await other.ask(change)
+            self.check_reads(change, is_warm=False)
+            self.assertEqual((await client.ask("SEARCH FLAGGED KEYWORD Work"))[0].strip(), b"* SEARCH 500")
+            self.check_reads(f"SEARCH after {change}")
+        lines = await client.ask("FETCH 1:* (FLAGS MODSEQ)")
+        self.assertIn(b"Work", next(line for line in lines if line.startswith(b"* 500 FETCH")))
+        self.assertLess(CountingArray.reads["indexed"], INDEXED_MAX)
