@@ -4,7 +4,7 @@ If such a message cannot be read now, the search fails, because an incomplete re
 """
 
 from array import array
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import closing, suppress
 from datetime import UTC, datetime
 from functools import partial
@@ -93,8 +93,9 @@ class Searcher:
         now: Callable[[], datetime] = lambda: datetime.now(UTC),
         shared_cache: SharedSearchCache | None = None,
         packs: PackedTextSearch | None = None,
+        pause: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
-        """`shared_cache` has the results of other processes."""
+        """`shared_cache` has the results of other processes. `pause` gives other sessions a turn."""
         self._messages = messages
         self._reader = MessageReader(messages, bodies)
         self._background = background
@@ -103,7 +104,7 @@ class Searcher:
         self.forget_count = 0
         """How often stored texts have changed. Results that others keep are valid for one value."""
         self._answers = SearchAnswerCache(self._shared_cache)
-        self._columns = SearchColumnCache(messages)
+        self._columns = SearchColumnCache(messages, pause=pause)
         self._texts = texts
         self._packs = packs
 
@@ -214,10 +215,14 @@ class Searcher:
         ]
         if columns := [step for step in steps if find_column_name(step) is not None]:
             await self._columns.load_columns(edition, columns, view.uids)
+        matched_uids = view.uids
+        matched = await self._match_columns(edition, columns, matched_uids)
         known: dict[Step, Callable[[array[int]], MatchMasks]] = {}
 
         def search_memory() -> _ViewResult:
-            return self._search_memory(edition, criteria, view.make_columns(mailbox.version), known, among)
+            # The masks are of no use if the view has changed meanwhile.
+            by_column = matched if view.uids is matched_uids else {}
+            return self._search_memory(edition, criteria, view.make_columns(mailbox.version), by_column, known, among)
 
         first = view_result = search_memory()
         as_read = list(dict.fromkeys(filter(is_reader_step, steps)))
@@ -237,28 +242,40 @@ class Searcher:
             view_result, searched=first.searched, undecided_count=first.undecided_count, has_asked_packs=has_packs
         )
 
+    async def _match_columns(
+        self, edition: MailboxEdition, steps: Sequence[Step], uids: "array[int]"
+    ) -> dict[Step, MatchMasks]:
+        """Return the masks of those criteria that a cached result or a column decides, and cache the new results."""
+        matched = {}
+        forget_count = self._answers.forget_count
+        for step in dict.fromkeys(steps):
+            masks = self._answers.get_masks(edition, step, uids)
+            if masks is None or masks[0] != masks[1]:
+                masks = await self._columns.compute_masks(edition, step, uids)
+                if masks is not None and masks[0] == masks[1] and forget_count == self._answers.forget_count:
+                    self._answers.store_answer(edition, step, uids, masks[0], checked_count=len(uids))
+            if masks is not None:
+                matched[step] = masks
+        return matched
+
     def _search_memory(
         self,
         edition: MailboxEdition,
         criteria: SearchCriteria,
         messages: AnnouncedMessages,
+        by_column: Mapping[Step, MatchMasks],
         known: Mapping[Step, Callable[["array[int]"], MatchMasks]],
         among: Sequence[int] | None,
     ) -> "_ViewResult":
-        by_column = self._columns.make_step_decider(edition, messages.uids)
         complete = True
 
         def decide(step: Step) -> tuple[int, int]:
             nonlocal complete
+            if step in by_column:
+                return by_column[step]
             answered = self._answers.get_masks(edition, step, messages.uids)
             if answered is not None and answered[0] == answered[1]:
                 return answered
-            if (decided := by_column(step)) is not None:
-                if decided[0] == decided[1]:
-                    self._answers.store_answer(
-                        edition, step, messages.uids, decided[0], checked_count=len(messages.uids)
-                    )
-                return decided
             complete = False
             yes, may = answered or (0, int.from_bytes(b"\1" * len(messages.uids), "little"))
             if step in known:
