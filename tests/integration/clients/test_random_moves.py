@@ -1,6 +1,7 @@
 """Users change mail and settings at random between the rounds of a move. Afterwards sora must behave like Dovecot.
 
-`SORA_MOVE_SEEDS=20` runs more seeds.
+sora also gets mail of its own before the switch. A client's cache of UIDs must never name a wrong message, and after no
+round may anybody read more than in Dovecot. `SORA_MOVE_SEEDS=20` runs more seeds.
 """
 
 import os
@@ -28,6 +29,10 @@ HOST = "127.0.0.1"
 ROUNDS, CHANGES_PER_ROUND = 4, 16
 TOPICS = ("order", "invoice", "letter", "offer")
 FOLDERS = ("Work", "Work/Acme", "Work/Acme/Old", "News", "Lists/Debian", "Lists/Two words", "B&APw-ro/Post")
+QUIET = "Quiet"
+"""A folder in which only the rights change. Dovecot's own copy of an mdbox can miss that."""
+OWN = b"own"
+"""The subject of the mail that only sora gets."""
 SETTINGS = """
 mail_plugins = acl
 mail_fsync = never
@@ -56,7 +61,7 @@ namespace others {{
   type = shared
   separator = {separator}
   prefix = Other Users{separator}%%n{separator}
-  location = {driver}:%%h/mail
+  location = {location}
   list = children
 }}
 """
@@ -94,8 +99,27 @@ class ServerAccess(NamedTuple):
             return None
         lines = client.run("UID FETCH 1:* (FLAGS BODY.PEEK[HEADER.FIELDS (SUBJECT)])")
         return sorted(
-            (match[1], b"\\Flagged" in line) for line in lines if (match := re.search(rb"Subject: (.*)\r", line))
+            (match[1], b"\\Flagged" in line)
+            for line in lines
+            if (match := re.search(rb"Subject: (.*)\r", line)) and match[1] != OWN
         )
+
+    def read_uids(self, client: BlockingImapClient) -> dict[tuple[str, int, int], bytes]:
+        """Return the subjects by mailbox, UIDVALIDITY and UID, as a client keeps them."""
+        subjects = {}
+        for name in self.list_names(client):
+            [validity] = re.findall(rb"UIDVALIDITY (\d+)", b"".join(client.run(f"EXAMINE {self.quote_name(name)}")))
+            answer = b"".join(client.run("UID FETCH 1:* (BODY.PEEK[HEADER.FIELDS (SUBJECT)])"))
+            for uid, subject in re.findall(rb"(?s)UID (\d+).*?Subject: (.*?)\r", answer):
+                subjects[name, int(validity), int(uid)] = subject
+            client.run("CLOSE")
+        return subjects
+
+    def list_readable(self, user: str, other: str) -> set[str]:
+        """Return the mailboxes of a user that the other user can open."""
+        with self.sign_in(user) as client, self.sign_in(other) as guest:
+            prefix = f"Other Users/{user.partition('@')[0]}/"
+            return {name for name in self.list_names(client) if self.read_mail(guest, prefix + name) is not None}
 
     def describe_user(self, user: str, other: str, folders: list[str]) -> dict[str, object]:
         """Return what a user sees in the own account, and what the other user sees of it."""
@@ -123,7 +147,7 @@ class ServerAccess(NamedTuple):
 class RandomMoveTests(SynchronousTestCase):
     """Two users move from a Dovecot whose separator, prefix and format depend on the seed."""
 
-    def start_servers(self, seed: int) -> None:
+    def start_servers(self, seed: int, path: str = "mail") -> None:
         require("dovecot", "root")
         self.folder = Path(self.enterContext(TemporaryDirectory(prefix="sora-move-", ignore_cleanup_errors=True)))
         old_relay, new_relay = self.enterContext(SmtpSink()), self.enterContext(SmtpSink())
@@ -132,11 +156,13 @@ class RandomMoveTests(SynchronousTestCase):
         )
         passwords = {account.address: account.password for account in (self.lab.account(), self.lab.account())}
         self.others = dict(zip(passwords, reversed(passwords), strict=True))
-        separator, driver = "./"[seed % 2], "mdbox" if seed % 5 == 4 else "maildir"
+        separator, driver = "./"[seed % 2], "mdbox" if seed % 5 == 1 else "maildir"
         prefix = "" if seed % 3 else f"INBOX{separator}"
         ports = dict(zip(SERVICES, free_ports(len(SERVICES)), strict=True))
-        more = SETTINGS.format(relay=old_relay.port, separator=separator, prefix=prefix, driver=driver)
-        self.config = str(start(self, self.folder / "dovecot", ports, HOST, more, mail=f"{driver}:~/mail"))
+        more = SETTINGS.format(
+            relay=old_relay.port, separator=separator, prefix=prefix, location=f"{driver}:%%h/{path}"
+        )
+        self.config = str(start(self, self.folder / "dovecot", ports, HOST, more, mail=f"{driver}:~/{path}"))
         (self.folder / "staging").mkdir()
         shutil.chown(self.folder / "staging", "mail")
         self.old = ServerAccess(
@@ -144,10 +170,10 @@ class RandomMoveTests(SynchronousTestCase):
         )
         self.new = ServerAccess(self.lab.imap, self.lab.lmtp, new_relay, passwords)
 
-    def migrate(self, *options: str) -> None:
+    def migrate(self, *options: str) -> str:
         users = [f"--user={user}" for user in self.others]
         paths = ("--config", str(self.lab.config), "--dovecot-config", self.config, f"--staging={self.folder}/staging")
-        self.lab.admin("migrate-dovecot", *paths, *users, "--jobs=2", *options)
+        return self.lab.admin("migrate-dovecot", *paths, *users, "--jobs=2", *options)
 
     def change_filters(self, user: str, folders: list[str]) -> None:
         choose, name = self.random.choice, self.random.choice(("roundcube", "sogo"))
@@ -167,11 +193,13 @@ class RandomMoveTests(SynchronousTestCase):
 
     def change_account(self, user: str, client: BlockingImapClient) -> None:
         """Make one change in Dovecot, which may refuse it."""
-        choose, folders, other = self.random.choice, self.old.list_names(client), self.others[user]
+        choose, other = self.random.choice, self.others[user]
+        folders = [name for name in self.old.list_names(client) if name != QUIET]
         present, new = self.old.quote_name(choose(folders)), self.old.quote_name(choose(FOLDERS))
         match choose(("append", "append", "edit", "create", "folder", "filter", "right", "right", "subscription")):
             case "append":
                 client.run(f"APPEND {present}", b"Subject: old %d\r\n\r\ntext\r\n" % self.random.getrandbits(32))
+                self.caches[user] |= self.old.read_uids(client)
             case "edit":
                 client.run(f"SELECT {present}")
                 target = self.old.quote_name(choose(folders))
@@ -204,16 +232,50 @@ class RandomMoveTests(SynchronousTestCase):
                 {key: (old.get(key), new.get(key)) for key in old | new if old.get(key) != new.get(key)}, {}
             )
 
+    def use_dovecot(self, user: str, round_number: int) -> None:
+        """Make the changes of one round."""
+        quiet, other = self.old.quote_name(QUIET), self.others[user]
+        with self.old.sign_in(user) as client:
+            client.run("SUBSCRIBE INBOX")
+            if round_number == 1:
+                client.run(f"CREATE {quiet}")
+                client.run(f"APPEND {quiet}", b"Subject: secret\r\n\r\ntext\r\n")
+            client.run(f"SETACL {quiet} {other} lr" if round_number % 2 else f"DELETEACL {quiet} {other}")
+            for _ in range(self.random.randint(1, 2)):
+                client.run("APPEND INBOX", b"Subject: old %d\r\n\r\ntext\r\n" % self.random.getrandbits(32))
+            self.caches[user] |= self.old.read_uids(client)
+            for _ in range(CHANGES_PER_ROUND):
+                self.change_account(user, client)
+            self.caches[user] |= self.old.read_uids(client)
+
+    def deliver_to_sora(self, user: str) -> None:
+        # sora would store equal messages only once.
+        message = b"Subject: %s\r\n\r\nnumber %d\r\n" % (OWN, self.own_counts[user])
+        self.assertRegex(send_by_lmtp((HOST, self.lab.lmtp), "shop@example.com", user, message), "^250")
+        self.own_counts[user] += 1
+
+    def assert_uids_and_rights_hold(self) -> None:
+        for user, other in self.others.items():
+            with self.new.sign_in(user) as client:
+                subjects, cache = self.new.read_uids(client), self.caches[user]
+            known = subjects.keys() & cache.keys()
+            self.assertEqual({key: (cache[key], subjects[key]) for key in known if cache[key] != subjects[key]}, {})
+            self.assertIn(QUIET, [name for name, _, _ in known])
+            self.assertEqual(list(subjects.values()).count(OWN), self.own_counts[user])
+            self.assertEqual(self.new.list_readable(user, other) - self.old.list_readable(user, other), set())
+
     def check_move(self, seed: int) -> None:
         self.random = random.Random(seed)  # noqa: S311
         self.start_servers(seed)
+        self.caches: dict[str, dict[tuple[str, int, int], bytes]] = {user: {} for user in self.others}
+        self.own_counts = dict.fromkeys(self.others, 0)
         for number in range(1, ROUNDS + 1):
             for user in self.others:
-                with self.old.sign_in(user) as client:
-                    client.run("SUBSCRIBE INBOX")
-                    for _ in range(CHANGES_PER_ROUND):
-                        self.change_account(user, client)
+                self.use_dovecot(user, number)
+                if number > 1 and (number == ROUNDS or self.random.random() < 0.5):
+                    self.deliver_to_sora(user)
             self.migrate(*["--switch-to="] * (number == ROUNDS))
+            self.assert_uids_and_rights_hold()
         self.assert_users_see_the_same(compares_subscriptions=True)
         for user in self.others:
             for topic in TOPICS:
@@ -226,10 +288,55 @@ class RandomMoveTests(SynchronousTestCase):
                     )
         # sora also subscribes to a mailbox that a filter creates.
         self.assert_users_see_the_same(compares_subscriptions=False)
+        self.assert_uids_and_rights_hold()
         wait_until(
             lambda: "deputy" not in self.lab.admin("relay", "list", "--config", str(self.lab.config)), "an empty queue"
         )
         self.assertEqual(self.new.list_forwarded(), self.old.list_forwarded())
+
+    def manage_scripts(self, user: str, *commands: str) -> None:
+        with closing(LineClient((HOST, self.lab.sieve))) as scripts:
+            scripts.read_until(b"OK")
+            secret = b64encode(f"\0{user}\0{self.new.passwords[user]}".encode()).decode()
+            for command in (f'AUTHENTICATE "PLAIN" "{secret}"', *commands):
+                self.assertRegex(scripts.ask(command, b"OK|NO"), "^OK")
+
+    def test_move_back_to_an_mdbox_changes_rights_and_keeps_the_uids_of_renumbered_mail(self) -> None:
+        self.start_servers(1)
+        ann, bob = self.others
+        with self.old.sign_in(ann) as client:
+            client.run("APPEND INBOX", b"Subject: first\r\n\r\ntext\r\n")
+            for name in ("Ended", "Denied", "Kept", "New"):
+                client.run(f"CREATE {name}")
+                client.run(f"SETACL {name} {bob} {'l' if name == 'New' else 'lr'}")
+        self.migrate()
+        for server, subject in ((self.old, b"second"), (self.new, OWN)):
+            send_by_lmtp((HOST, server.lmtp), "shop@example.com", ann, b"Subject: %s\r\n\r\ntext\r\n" % subject)
+        self.migrate("--switch-to=")
+        with self.new.sign_in(ann) as client:
+            for command in (f"DELETEACL Ended {bob}", f"SETACL New {bob} lr", f"SETACL Denied -{bob} r"):
+                client.run(command)
+            cache = self.new.read_uids(client)
+        self.migrate("--back", "--switch-to=")
+        self.assertEqual(self.old.list_readable(ann, bob), {"Kept", "New"})
+        with self.old.sign_in(ann) as client:
+            self.assertEqual(self.old.read_uids(client), cache)
+
+    def test_home_as_maildir_moves_both_ways_and_what_stays_behind_is_named(self) -> None:
+        self.start_servers(0, path="")
+        ann, bob = self.others
+        run("doveadm", "-c", self.config, "sieve", "put", "-u", ann, "-a", "main", home=self.folder, stdin="discard;")
+        with self.old.sign_in(ann) as client:
+            client.run("CREATE INBOX.Bills")
+        self.migrate("--switch-to=")
+        self.manage_scripts(ann, r'PUTSCRIPT "main" "require \"mailboxid\"; keep;"')
+        self.lab.admin("forwards", "set", "--config", str(self.lab.config), bob, "deputy@example.net")
+        output = self.migrate("--back", "--switch-to=")
+        self.assertRegex(output, f"{ann}: note: filter main: it stays behind.*mailboxid")
+        self.assertRegex(output, f"{bob}: note: forward: .*deputy@example.net")
+        send_by_lmtp((HOST, self.old.lmtp), "shop@example.com", ann, b"Subject: new\r\n\r\ntext\r\n")
+        with self.old.sign_in(ann) as client:
+            self.assertEqual(self.old.read_mail(client, "INBOX"), [(b"new", False)])
 
     def test_move_back_translates_filters_and_ends_what_was_ended_here(self) -> None:
         self.start_servers(0)
@@ -242,11 +349,7 @@ class RandomMoveTests(SynchronousTestCase):
         self.migrate("--switch-to=")
         with self.new.sign_in(ann) as client:
             client.run(f"DELETEACL A/B {bob}")
-        with closing(LineClient((HOST, self.lab.sieve))) as scripts:
-            scripts.read_until(b"OK")
-            secret = b64encode(f"\0{bob}\0{self.new.passwords[bob]}".encode()).decode()
-            for command in (f'AUTHENTICATE "PLAIN" "{secret}"', 'SETACTIVE ""', 'DELETESCRIPT "main"'):
-                self.assertRegex(scripts.ask(command, b"OK|NO"), "^OK")
+        self.manage_scripts(bob, 'SETACTIVE ""', 'DELETESCRIPT "main"')
         self.migrate("--back", "--switch-to=")
         for user in self.others:
             send_by_lmtp((HOST, self.old.lmtp), "shop@example.com", user, b"Subject: new\r\n\r\ntext\r\n")
