@@ -1,6 +1,7 @@
 """A UID never names two messages, although sora and the source of an import both store mail."""
 
 import re
+import shutil
 from pathlib import Path
 from typing import Any
 
@@ -92,6 +93,15 @@ class MaildirConflictTests(ConflictCase):
         (self.made.path / "dovecot-uidlist").unlink()
         self.export_maildir(until=self.account.created_at.replace(year=2000))
         self.assertEqual(self.run_round(), {1: "own"})
+
+    def test_mail_of_a_replaced_folder_avoids_the_later_uids_of_the_former_one(self) -> None:
+        self.add_files(1)
+        self.run_round()
+        for name in ("cur", "new", "tmp"):
+            shutil.rmtree(self.made.path / name)
+        self.made.mailbox("", 1_600_000_002, uid_next=1)
+        self.made.add("", mail("new"), 1, "S")
+        self.assertEqual(self.run_round(), {1: "1", FAR + 2: "new"})
 
     def shift_messages(self) -> list[Path]:
         """Let a message arrive in sora during the first round, so that the copies of 1 and 2 get the UIDs 2 and 3."""
