@@ -31,10 +31,15 @@ def _parse_address(entry: Any) -> AddressCredentials:
         raise click.BadParameter('each must be an object with an "email"', param_hint="--credentials")
     email = parse_new_address(entry["email"])
     if unknown := sorted(entry.keys() - FIELDS):
-        raise click.BadParameter(f"{email}: there is no {unknown[0]!r}", param_hint="--credentials")
+        raise click.BadParameter(
+            f"{email}: the field {unknown[0]!r} is unknown; allowed are {', '.join(sorted(FIELDS))}",
+            param_hint="--credentials",
+        )
     secret = {name: entry[name] for name in ("password", "password_hash") if entry.get(name)}
     if len(secret) > 1 or not all(isinstance(member, str) for member in secret.values()):
-        raise click.BadParameter(f"{email}: give a password or a hash, as a text", param_hint="--credentials")
+        raise click.BadParameter(
+            f"{email}: give either a password or a hash, as a JSON string", param_hint="--credentials"
+        )
     return AddressCredentials(email, secret, entry.get("is_primary") is True)
 
 
@@ -47,10 +52,10 @@ def parse_credentials(text: str) -> list[AddressCredentials]:
     try:
         entries = json.loads(text)
     except ValueError as error:
-        raise click.BadParameter(f"this is no JSON: {error}", param_hint="--credentials") from None
+        raise click.BadParameter(f"the value is not valid JSON: {error}", param_hint="--credentials") from None
     if not isinstance(entries, list) or not entries:
         raise click.BadParameter("must be a list of objects", param_hint="--credentials")
     addresses = [_parse_address(entry) for entry in entries]
     if sum(entry.is_primary for entry in addresses) > 1:
-        raise click.BadParameter("several are primary", param_hint="--credentials")
+        raise click.BadParameter("several addresses are marked as primary; mark only one", param_hint="--credentials")
     return sorted(addresses, key=lambda entry: not entry.is_primary)

@@ -51,7 +51,7 @@ def _parse_day(_: click.Context, parameter: click.Parameter, value: str | None) 
     try:
         day = datetime.strptime(value, "%Y-%m-%d").replace(tzinfo=UTC)
     except ValueError:
-        raise click.BadParameter(f"{value!r} is no day: write 2026-12-31") from None
+        raise click.BadParameter(f"{value!r} is not a date: write it like 2026-12-31") from None
     # The last day is included.
     return day + timedelta(days=1) if parameter.name == "until" else day
 

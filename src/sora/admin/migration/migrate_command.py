@@ -139,9 +139,9 @@ def _make_plan(
             raise click.UsageError("--back and --despite-problems go with --switch-to")
         return None
     if dry_run:
-        raise click.UsageError("--dry-run shows a pass: leave out --switch-to")
+        raise click.UsageError("--dry-run only shows what would be copied, and switches nobody: leave out --switch-to")
     if backend and backends and backend not in backends:
-        raise click.UsageError(f"no proxy has {backend} behind it; there are {', '.join(sorted(backends))}")
+        raise click.UsageError(f"no proxy has {backend} behind it; --switch-to accepts {', '.join(sorted(backends))}")
     return MovePlan(backend=backend, to_dovecot=back, ignores_problems=despite)
 
 

@@ -32,7 +32,9 @@ def _parse_renamed(_: click.Context, __: click.Parameter, values: tuple[str, ...
     for value in values:
         remote_name, sign, local_name = value.partition("=")
         if not sign or not remote_name or not local_name:
-            raise click.BadParameter(f"{value!r}: write THERE=HERE")
+            raise click.BadParameter(
+                f"{value!r}: write THERE=HERE, with the name on the other server and the name in sora"
+            )
         local_names[remote_name] = local_name
     return local_names
 
@@ -168,7 +170,9 @@ def _read_secret(reference: str | None) -> Any:
 
     def read_password(user: str) -> Secret:
         if "{user}" in reference and ("/" in user or user.startswith(".")):
-            raise RemoteAway(f"{user!a} cannot be a file's name")
+            raise RemoteAway(
+                f"{user!a} cannot replace {{user}} in --password-from: it has a slash, or begins with a dot"
+            )
         try:
             return read_secret(reference.replace("{user}", user), ValueOrigin())
         except ValueError as error:
@@ -193,7 +197,9 @@ def _read_users(email: str | None, user: str | None, users: Any) -> list[tuple[s
     for number, line in enumerate(read_user_lines(users), 1):
         words = line.partition("#")[0].split()
         if len(words) > 2:
-            raise click.UsageError(f"{users.name}:{number}: write an address here, and its name there")
+            raise click.UsageError(
+                f"{users.name}:{number}: write the address in sora, and optionally the user name on the other server"
+            )
         if words:
             pairs.append((parse_listed_address(words[0]), words[-1]))
     return pairs

@@ -28,14 +28,14 @@ def make_unique_id_maker(text: str) -> UniqueIdMaker:
     while at < len(text):
         match = _VARIABLE.match(text, at)
         if match is None:
-            raise ValueError(f"{text[at:]!a} cannot be worked out from a Maildir")
+            raise ValueError(f"the format has {text[at:]!a}, whose value cannot be computed from a Maildir")
         at = match.end()
         if match["text"] is not None:
             pieces.append((match["text"], 0, False))
             continue
         name = match["name"] or _VARIABLE_NAMES[match["letter"]]
         if name not in _VARIABLE_NAMES.values():
-            raise ValueError(f"{name!a} cannot be worked out from a Maildir")
+            raise ValueError(f"the variable {name!a} cannot be computed from a Maildir")
         digits = match["width"] if match["name"] is None else match["digits"]
         pieces.append(("%" + name, int(digits or 0), bool(match["hex"]) or match["digits"] is not None))
 

@@ -178,7 +178,7 @@ def lock_uidlist(folder: int) -> Iterator[None]:
                 continue
             if time.monotonic() > ends:
                 raise PathUnreadable(
-                    f"{_LOCK_FILE} is there: Dovecot is at work, or was ended in the middle of it"
+                    f"{_LOCK_FILE} exists: Dovecot is changing the mailbox, or was killed while it did"
                 ) from None
         time.sleep(_LOCK_RETRY_INTERVAL)
     # Dovecot, too, uses the process ID and the host name to detect a stale lock.

@@ -77,7 +77,7 @@ def decode_messages(data: bytes, mailbox: MailboxId = NO_MAILBOX) -> PulledMessa
             uid: PulledMessage(own, None if mark == GONE_MARK else texts[mark], *rest) for uid, own, mark, *rest in rows
         }
     except (zlib.error, TypeError, IndexError) as error:
-        raise ValueError("what was noted of another server's mailbox cannot be read") from error
+        raise ValueError("the record of the messages that earlier runs have copied is damaged") from error
 
 
 def _find_steps(numbers: list[int]) -> list[int]:

@@ -125,7 +125,7 @@ class RefusalTests(ServiceCase):
     def test_session_sends_nothing_after_it_was_ended_in_a_pause(self) -> None:
         self.refuse(THROTTLED)
         self.patch(RemoteSession, "_wait", lambda session, _: session.end_pauses())
-        self.assert_stops_and_resumes("ended here")
+        self.assert_stops_and_resumes("has closed the connection")
 
     def test_mailbox_fails_if_its_uidvalidity_differs_after_a_reconnect(self) -> None:
         def renumber(_: int) -> str:
@@ -133,7 +133,7 @@ class RefusalTests(ServiceCase):
             return "* BYE"
 
         self.service.body_fault = renumber
-        self.assertIn("made anew", self.pull(self.service).problems[0])
+        self.assertIn("UIDVALIDITY has changed", self.pull(self.service).problems[0])
 
     def test_client_names_itself_before_it_opens_a_mailbox(self) -> None:
         self.service.command_fault = lambda command: "BAD unknown" if command.startswith("ID") else None
