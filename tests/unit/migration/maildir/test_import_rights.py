@@ -2,13 +2,10 @@
 
 import sqlite3
 from contextlib import closing
-from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
-from sora.core.rights import RightsEdit, format_rights
 from sora.mail.account_report import AccountReport
-from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.migration.maildir import import_account
 from sora.migration.maildir.dovecot import DovecotMailLocation
 from sora.migration.maildir.dovecot_survey import DovecotSurvey
@@ -16,33 +13,10 @@ from sora.migration.maildir.import_options import ImportOptions
 from sora.migration.maildir.move_record import DovecotMoveRecord, write_move_record
 from sora.migration.maildir.state_database import FILE_NAME
 from tests.integration.admin.dovecot_maildir import mail
-from tests.unit.migration.maildir.account import ANN, AccountCase
+from tests.unit.migration.maildir.account import ANN
+from tests.unit.migration.maildir.rights_case import BOB, CARL, RightsCase
 
-BOB, CARL, LEA = "bob@example.org", "carl@example.org", "lea@example.org"
-
-
-class RightsCase(AccountCase):
-    """Bob and Carl have accounts too."""
-
-    def setUp(self) -> None:
-        super().setUp()
-        for address in (BOB, CARL):
-            self.get_result(self.store.accounts.create(address, "x", DEFAULT_MAILBOXES[:1]))
-        self.bob = self.get_result(self.store.accounts.read_account(BOB))
-
-    def grant_here(self, user: str, rights: str) -> None:
-        change = partial(self.store.grants.change_rights, negative=False)
-        self.get_result(change(self.row().id, user, RightsEdit.REPLACE, frozenset(rights)))
-
-    def read_rights(self, owner: Any = None) -> dict[str, str]:
-        inbox = self.get_result(self.store.mailboxes.find((owner or self.account).id, "INBOX"))
-        entries = self.get_result(self.store.grants.read_acl_entries(inbox.id))
-        return {"-" * entry.grant.negative + entry.identifier: format_rights(entry.grant.rights) for entry in entries}
-
-    def import_list(self, *lines: str, **options: Any) -> dict[str, str]:
-        (self.made.path / "dovecot-acl").write_text("".join(f"{line}\n" for line in lines))
-        self.notes = " ".join(self.import_maildir(**{"is_part_of_move": True} | options).remarks)
-        return self.read_rights()
+LEA = "lea@example.org"
 
 
 class NameTests(RightsCase):

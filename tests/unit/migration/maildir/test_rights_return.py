@@ -11,7 +11,7 @@ from sora.migration.maildir.rights_return import RightsReturn
 from sora.migration.safe_files import PathUnreadable
 from sora.migration.settings_merge import SettingsMerge
 from tests.unit.migration.maildir.account import ANN
-from tests.unit.migration.maildir.test_import_rights import BOB, CARL, RightsCase
+from tests.unit.migration.maildir.rights_case import BOB, CARL, RightsCase
 
 STAFF = "$staff@example.org"
 
