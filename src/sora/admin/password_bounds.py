@@ -20,7 +20,7 @@ def _parse_end(value: str) -> datetime:
     except ValueError:
         raise ValueError(f"{value!r} is neither a time such as 90d nor a day such as 2030-12-31") from None
     if end <= now:
-        raise ValueError(f"{value} is over")
+        raise ValueError(f"{value} is in the past")
     return end
 
 

@@ -47,7 +47,7 @@ class PasswordInput:
 
     def _read_secret(self, *, required: bool) -> dict[str, str]:
         if sum(value not in (None, False) for value in attrs.astuple(self)) > 1:
-            raise click.UsageError("give the password in one way only")
+            raise click.UsageError("the password is given in more than one way: use only one of the password options")
         if self.password is not None or self.password_hash is not None:
             print_note("warning: a password on the command line is visible to others; use --password-stdin")
         if self.password_hash_stdin or self.password_hash is not None:
@@ -63,7 +63,7 @@ class PasswordInput:
         if not required:
             return {}
         if not sys.stdin.isatty():
-            raise click.UsageError("no terminal to ask for the password on: use --password-stdin")
+            raise click.UsageError("cannot ask for the password without a terminal: use --password-stdin")
         return {"password": _check_password(str(click.prompt("Password", hide_input=True, confirmation_prompt=True)))}
 
 
@@ -130,11 +130,11 @@ def _read_line() -> str:
             data = data.decode(encoding, "replace").encode("utf-8", "replace")
     line = data.removeprefix(codecs.BOM_UTF8).partition(b"\n")[0].removesuffix(b"\r")
     if b"\0" in line:
-        exit_refused("standard input has zero bytes, as UTF-16 does: write it in UTF-8")
+        exit_refused("standard input contains NUL bytes, so it may be UTF-16: send it in UTF-8")
     try:
         return line.decode("utf-8")
     except UnicodeDecodeError:
-        exit_refused("standard input is not UTF-8, in which mail clients send passwords: it may be Latin-1")
+        exit_refused("standard input is not UTF-8, but perhaps Latin-1: mail clients send passwords in UTF-8")
 
 
 def _read_reference(reference: str) -> str:
@@ -142,7 +142,7 @@ def _read_reference(reference: str) -> str:
     from sora.config.kinds import ValueOrigin, read_secret
 
     if not reference.startswith(("file:", "env:")):
-        raise click.BadParameter("write file:PATH or env:NAME", param_hint="--password-from")
+        raise click.BadParameter("expected file:PATH or env:NAME", param_hint="--password-from")
     try:
         return read_secret(reference, ValueOrigin()).reveal()
     except ValueError as error:
@@ -156,7 +156,7 @@ def _check_password(password: str) -> str:
     try:
         check_new_password(password.encode("utf-8"))
     except UnicodeEncodeError:
-        exit_refused("the password is not UTF-8, in which mail clients send it: it may be Latin-1")
+        exit_refused("the password is not UTF-8, but perhaps Latin-1: mail clients send passwords in UTF-8")
     except ValueError as error:
         exit_refused(str(error))
     if len(password) < SHORT_PASSWORD:

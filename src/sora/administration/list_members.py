@@ -55,7 +55,10 @@ class ListMemberEditor:
     async def set_targets(self, account: AccountId, forward: ForwardRow, targets: Sequence[ForwardTarget]) -> None:
         """Store a forward with other targets. Only a list keeps a forward without any."""
         if len(targets) > max(self._rules.max_forward_targets, len(forward.targets)):
-            raise LimitReached(f"a forward has at most {self._rules.max_forward_targets} targets (max_forward_targets)")
+            raise LimitReached(
+                f"the forward would have {len(targets)} targets, "
+                f"but the limit is {self._rules.max_forward_targets} (max_forward_targets)"
+            )
         changed = attrs.evolve(forward, targets=tuple(targets))
         await self._accounts.set_forward(account, changed if targets or forward.is_list else None)
 

@@ -339,7 +339,7 @@ class ParentServer(ServerService):
                 if "answer" in outcome:
                     return outcome["answer"]
                 raise ValueError(outcome.get("error", "the process ended before it answered"))
-        raise ValueError("no process of this server runs operations")
+        raise ValueError("no process of this server can run administration commands")
 
     async def collect_recent_warnings(self) -> list[Any]:
         """Return the recent warnings and errors of each process."""

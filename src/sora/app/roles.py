@@ -186,7 +186,7 @@ class ProcessRoles:
             # During a rolling restart, the parent has the new settings before this process is replaced.
             control_requests.require_same_server(BEGIN_COMMAND.read_details(request), self._configuration)
             if find_host_role(self._configuration) is not HostRole.STORE:
-                raise ValueError("a proxy runs no operations")
+                raise ValueError("this node runs only proxies, and cannot run administration commands")
         return await (self.apis or await self._add_apis()).run_operation(request)
 
     async def _add_apis(self) -> "HttpApiServers":
@@ -195,7 +195,7 @@ class ProcessRoles:
             # The import would block the reactor for a fifth of a second.
             await aio.run_in_own_thread(self._reactor, import_module, "sora.app.wiring.api")
         if self._services is None or self._configuration is None or self._is_stopping:
-            raise ValueError("this server runs no operations")
+            raise ValueError("this server cannot run administration commands")
         if self.apis is None:
             from sora.app.wiring.api import HttpApiServers
 

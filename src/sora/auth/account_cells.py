@@ -89,7 +89,7 @@ def _parse_address(text: str, domain: str | None) -> str:
         raise ValueError("it has no address")
     if "@" not in text:
         if domain is None:
-            raise ValueError("the address has no domain; `sora-admin accounts import --domain` adds one to all such")
+            raise ValueError("the address has no domain: add one with `sora-admin accounts import --domain`")
         text = f"{text}@{domain}"
     return account_name.parse_new_address(text)
 
@@ -107,7 +107,7 @@ def read_secret(cells: Mapping[str, str], *, expects_hashes: bool) -> tuple[str 
     if password is None:
         return None, hash
     if hash is not None:
-        raise ValueError("it has a password and a hash")
+        raise ValueError("it has both a password and a hash: keep one")
     if function := _get_text(cells, "hash_function").lower():
         if function not in _HASH_FUNCTIONS:
             raise ValueError("its hash function must be MD5, SHA-1 or crypt")
@@ -130,9 +130,9 @@ def _get_secret(cells: Mapping[str, str], field: str) -> str | None:
 
 def _check_password(text: str) -> None:
     if text != text.strip(BLANKS):
-        raise ValueError("its password begins or ends with a blank, which may not be meant")
+        raise ValueError("its password begins or ends with a space, which may be a mistake")
     if any(unicodedata.category(character) == "Cc" or character in BLANKS for character in text.replace(" ", "")):
-        raise ValueError("its password holds a control character or a blank of another kind, which may not be meant")
+        raise ValueError("its password contains a control character or an unusual space, which may be a mistake")
     if _ROUNDED_NUMBER.match(text) or text in _SPREADSHEET_ERRORS:
         raise ValueError("its password was changed by a spreadsheet; format the column as text")
 
@@ -144,7 +144,7 @@ def is_disabled(cells: Mapping[str, str]) -> bool:
         if word in suspended:
             return True
         if field in cells and word not in active:
-            raise ValueError(f"its status is {word[:100]!r}, and can be {active[0]} or {suspended[0]}")
+            raise ValueError(f"its status is {word[:100]!r}, but must be {active[0]} or {suspended[0]}")
     return any(map(str.isdigit, _get_text(cells, "deleted_at")))
 
 
@@ -176,7 +176,7 @@ def read_quota(cells: Mapping[str, str], unit: str) -> int | None:
     else:
         size = parse_size(text)
     if 0 < size < QUOTA_MIN:
-        advice = f"write a unit, such as {text}mb" if text.isdigit() else f"the least is {QUOTA_MIN}"
+        advice = f"write a unit, such as {text}mb" if text.isdigit() else f"the minimum is {QUOTA_MIN} bytes"
         raise ValueError(f"its quota is {size} bytes; {advice}")
     return size or None
 

@@ -228,7 +228,7 @@ class HashingPool:
                     # Other sign-ins from this network have failed or succeeded since the job was added.
                     self._lines[present_rank].add(job)
                 elif not job.turn.is_wanted() and (is_last or not job.turn.is_guess()):
-                    job.done.errback(Failure(Busy("nobody waits for this")))  # type: ignore[no-untyped-call]
+                    job.done.errback(Failure(Busy("the password was not checked, because its client no longer waits")))  # type: ignore[no-untyped-call]
                 else:
                     return job
         return None

@@ -108,7 +108,7 @@ class SecondFactors:
         """Return the factor for a passkey that a browser has created. Raises `FactorRefused`."""
         id, passkey = await self._run_verifier(verify_new_passkey, answer, challenge)
         if not len(TOTP_ID) < len(id) <= _PASSKEY_ID_MAX:
-            raise FactorRefused("the id of the passkey has an impossible length")
+            raise FactorRefused("the id of the passkey is too short or too long")
         return NewFactor(id=id, kind=FactorKind.PASSKEY, name=name, data=passkey.format())
 
     async def add_factor(
@@ -120,7 +120,7 @@ class SecondFactors:
         """
         rows = await self.store.list_factors(account)
         if factor.kind is FactorKind.PASSKEY and sum(row.kind is factor.kind for row in rows) >= PASSKEYS_MAX:
-            raise LimitReached(f"an account has at most {PASSKEYS_MAX} passkeys")
+            raise LimitReached(f"the account already has {PASSKEYS_MAX} passkeys, which is the limit")
         is_first = must_be_first or not rows
         codes = _generate_codes() if is_first else []
         factors = [factor, *map(_make_code_factor, codes)]
@@ -152,7 +152,7 @@ class SecondFactors:
         try:
             return await self._run_in_thread(verify, answer, challenge.octets, challenge.origin, *others)
         except PasskeyRefused as error:
-            raise FactorRefused(f"wrong answer of a passkey: {error}") from None
+            raise FactorRefused(f"the passkey's response is not valid: {error}") from None
 
     async def _load_key_ring(self, account: AccountId) -> KeyRing:
         return KeyRing([*self._keys, await self.store.read_key(account, secrets.token_bytes(KEY_SIZE))])

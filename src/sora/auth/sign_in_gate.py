@@ -82,7 +82,7 @@ class SignInGate:
     def refuse_cleartext(self, peer: str, *, secure: bool) -> None:
         """Raise `PrivacyRequired` if a peer may not send a password; call it before asking for one."""
         if not (secure or self.permits_plaintext(secure, peer)):
-            raise PrivacyRequired("sign in over TLS")
+            raise PrivacyRequired("signing in requires an encrypted connection (TLS)")
 
     async def admit_with_password(
         self,

@@ -93,7 +93,7 @@ class SingleSignOn:
         """
         url, user = await self._find_endpoint("token_endpoint"), None
         if issuer != self._issuer and (issuer or self._metadata.get("authorization_response_iss_parameter_supported")):
-            raise TokenRefused("the answer is of another issuer, or lacks the parameter iss")
+            raise TokenRefused("the answer comes from another issuer, or lacks the parameter iss")
         form = {
             "grant_type": "authorization_code",
             "code": code,
@@ -120,7 +120,7 @@ class SingleSignOn:
         id_token, access_token, redeemed_at = _open_tokens(secret, sealed)
         claims = await self._id_tokens.read_claims(id_token)
         if claims.get("nonce") != _derive(secret, "nonce"):
-            raise TokenRefused("the nonce is not that of this browser")
+            raise TokenRefused("the ID token's nonce does not match the sign-in that this browser has started")
         if claims.get("azp", self._client_id) != self._client_id or not claims.get("sub"):
             raise TokenRefused("the ID token is for another client, or has no subject")
         # Other audiences must be trusted, unless the token names this client as the one that asked (Core 3.1.3.7).
@@ -162,7 +162,7 @@ class SingleSignOn:
         if 400 <= status < 500:
             raise TokenRefused(f"{url} answers {status} {str((document or {}).get('error', ''))[:100]!r}")
         if status != 200 or document is None:
-            raise IssuerUnavailable(f"{url}: the answer has the status {status}, or is no JSON object")
+            raise IssuerUnavailable(f"{url}: the answer has the status {status}, or is not a JSON object")
         return document
 
 
@@ -201,5 +201,5 @@ def _open_tokens(secret: str, sealed: str) -> tuple[str, str, float]:
     if not isinstance(redeemed_at, float) or not all(
         isinstance(token, str) and token.isascii() and token.isprintable() for token in (id_token, access_token)
     ):
-        raise TokenRefused("the tokens are not those of this browser")
+        raise TokenRefused("the tokens of the sign-in are invalid, or belong to another browser")
     return id_token, access_token, redeemed_at

@@ -19,7 +19,7 @@ from sora.storage.interfaces.api_keys import ApiCall, ApiKeyStore, EarlierCall, 
 LIFETIME: Final = 60.0
 """Seconds for which a ticket is valid."""
 _ISSUER: Final = "sora tickets"
-_REFUSAL: Final = "the ticket is not valid, or not any more: get another one"
+_REFUSAL: Final = "the ticket is invalid or has expired: request a new one"
 
 
 class ConnectionTickets:

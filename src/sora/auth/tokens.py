@@ -75,7 +75,7 @@ class RequiredClaims:
     def check_claims(self, claims: Mapping[str, Any]) -> TokenIdentity:
         """Return the identity from verified claims. Raises `TokenRefused`."""
         if self.scope and self.scope not in _split_words(claims.get("scope", claims.get("scp"))):
-            raise TokenRefused("the token lacks the scope")
+            raise TokenRefused(f"the token lacks the required scope {self.scope!r}")
         name = claims.get(self.account_claim)
         if not isinstance(name, str) or not name:
             advice = _ENTRA_ADVICE if "tid" in claims else "let the provider send it, or set account_claim"
@@ -164,7 +164,7 @@ class SignedTokenVerifier:
             raise TokenRefused("the token is signed by an algorithm that is not allowed")
         key = await self._keys.find(header.get("kid"), algorithm)
         if key is None:
-            raise TokenRefused("the issuer has no such key")
+            raise TokenRefused("the token is signed with a key that the issuer does not publish")
         required_claims, issuer = self.claims, self.claims.issuer
         try:
             return jwt.decode(
@@ -235,9 +235,9 @@ class IntrospectedTokenVerifier:
         """Check the issuer's answer, in which all fields except `active` may be missing (RFC 7662 2.2)."""
         required_claims = self.claims
         if answer.get("active") is not True:
-            raise TokenRefused("the issuer says that the token is not good")
+            raise TokenRefused("the issuer reports the token as inactive")
         if answer.get("iss", required_claims.issuer) != required_claims.issuer:
-            raise TokenRefused("the token is of another issuer")
+            raise TokenRefused("the token comes from another issuer than the configured one")
         audience = set(_split_words(answer.get("aud")))
         client = answer.get("client_id")
         if not audience and client is not None:
@@ -248,12 +248,12 @@ class IntrospectedTokenVerifier:
                 )
         elif required_claims.audience:
             if audience.isdisjoint(required_claims.audience):
-                raise TokenRefused("the token is meant for someone else")
+                raise TokenRefused("the token is meant for someone else: its aud is not in oauth.audience")
         elif audience and self._client[0] not in (*audience, client):
             raise TokenRefused("the token is meant for someone else; if its aud means this server, set oauth.audience")
         begins = answer.get("nbf")
         if isinstance(begins, int | float) and begins > self._now() + required_claims.clock_skew:
-            raise TokenRefused("the token is not good yet")
+            raise TokenRefused("the token is not valid yet")
         bearer = required_claims.check_claims(answer)
         if not bearer.expires_at > self._now():
             raise TokenRefused("the token has expired")

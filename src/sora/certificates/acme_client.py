@@ -155,14 +155,14 @@ class AcmeDialogue:
             body += piece
             if len(body) > ANSWER_MAX:
                 response.close()
-                raise errors.Error(f"the answer is larger than {ANSWER_MAX} octets")
+                raise errors.Error(f"the answer is larger than {ANSWER_MAX} bytes")
         response.raw = io.BytesIO(body)
         if response.status_code in (429, 503):
             self.retry_after = parse_retry_after(response.headers.get("Retry-After"))
 
     def _get_client(self) -> ClientV2:
         if self._client is None:
-            raise errors.Error("nobody has begun")
+            raise errors.Error("the ACME client is not connected yet")
         return self._client
 
     def _post(self, url: str, content: dict[str, Any] | None = None) -> requests.Response:
@@ -174,7 +174,7 @@ class AcmeDialogue:
                 # Authorities sometimes reject valid nonces, some as a test; the library itself tries only twice.
                 if error.code != "badNonce":
                     raise
-        raise errors.Error("it takes no nonce")
+        raise errors.Error(f"it has rejected the nonce {NONCE_ATTEMPTS} times (badNonce)")
 
     @_translate_errors
     def find_or_create_account(self) -> None:
@@ -236,7 +236,7 @@ class AcmeDialogue:
             if challenge["type"] == kind:
                 token = str(challenge["token"])
                 if _TOKEN.match(token) is None:
-                    raise ValueError("a challenge has a token that is none")
+                    raise ValueError("the authority's challenge has a malformed token")
                 answer = f"{token}.{b64encode(self._key.thumbprint()).decode()}"
                 return AcmeChallenge(challenge["url"], token, answer, challenge.get("status") == "pending")
         offered = ", ".join(str(challenge["type"]) for challenge in document["challenges"])
@@ -284,7 +284,7 @@ class AcmeDialogue:
         window = answer.json()["suggestedWindow"]
         start, end = (datetime.fromisoformat(window[end_name]).astimezone(UTC) for end_name in ("start", "end"))
         if end <= start:
-            raise ValueError("its suggested window ends before it begins")
+            raise ValueError("the authority's suggested renewal window ends before it begins")
         wait = parse_retry_after(answer.headers.get("Retry-After"))
         when = start + (end - start) * random.random()  # noqa: S311  no secret
         return when, min(max(ASK_DEFAULT if wait is None else wait, ASK_MIN), ASK_MAX)
@@ -312,7 +312,7 @@ def _refuse_if_invalid(authorization: dict[str, Any]) -> None:
         challenge["error"].get("detail") for challenge in authorization.get("challenges", ()) if challenge.get("error")
     ]
     explanation = "; ".join(filter(None, reasons)) or f"its authorization is {authorization['status']}"
-    raise AuthorityRefused(f"the host is not proven to be ours: {explanation}"[:TEXT_MAX])
+    raise AuthorityRefused(f"the authority could not validate the host: {explanation}"[:TEXT_MAX])
 
 
 def _make_certificate_id(pem: bytes) -> str:
@@ -340,4 +340,4 @@ def _describe_error(error: BaseException) -> str:
                 return f"its own certificate cannot be verified: {inner.verify_message}; see `ca_file`"
             inner = getattr(inner, "reason", None) or inner.args[-1]
         return str(inner).rpartition(": ")[2]
-    return f"its answer is no ACME ({type(error).__name__}: {error})"
+    return f"its answer is not valid ACME ({type(error).__name__}: {error})"

@@ -59,13 +59,13 @@ def read_certificate(pair: CertificatePair) -> CertificateInfo:
         certificate = x509.load_pem_x509_certificates(pair.chain.encode())[0]
         key = serialization.load_pem_private_key(pair.key.encode(), None, unsafe_skip_rsa_key_validation=True)
         if certificate.public_key() != key.public_key():
-            raise CertificateUnusable("the key is not that of the certificate")
+            raise CertificateUnusable("the private key does not match the certificate")
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         host_names = tuple(name.lower() for name in names.get_values_for_type(x509.DNSName))
     except x509.ExtensionNotFound:
         raise CertificateUnusable("the certificate names no host") from None
     except (ValueError, TypeError) as error:
-        raise CertificateUnusable(f"this is no certificate with its key, in PEM and not encrypted: {error}") from None
+        raise CertificateUnusable(f"expected a certificate and its unencrypted key in PEM format: {error}") from None
     return CertificateInfo(
         names=host_names,
         issuer=certificate.issuer.rfc4514_string(),

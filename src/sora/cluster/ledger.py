@@ -85,10 +85,10 @@ class FactBatch:
             run, node, after, upto, floor, top, facts = plain
             parsed_facts = tuple(_parse_fact(*fact) for fact in facts)
         except TypeError:
-            raise ValueError("these are no facts") from None
+            raise ValueError("the shared state from another node is malformed") from None
         named = isinstance(run, str) and isinstance(node, str)
         if not named or any(type(fact) is not int for fact in (after, upto, floor, top)):
-            raise ValueError("these are no facts")
+            raise ValueError("the shared state from another node is malformed")
         return cls(run, node, after, upto, floor, top, parsed_facts)
 
 
@@ -96,7 +96,7 @@ def _parse_fact(
     number: Any, kind: Any, key: Any, value: Any, age: Any, life: Any
 ) -> tuple[int, str, str, Any, float, float | None]:
     if type(number) is not int or not isinstance(kind, str) or not isinstance(key, str):
-        raise ValueError("this is no fact")
+        raise ValueError("an entry of the shared state from another node is malformed")
     return number, kind, key, value, max(0.0, float(age)), None if life is None else float(life)
 
 

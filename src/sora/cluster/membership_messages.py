@@ -61,7 +61,7 @@ class MembershipMessage:
             kind, home, number, about, address, plain_claims = plain
             claims = tuple(_parse_claim(*claim) for claim in plain_claims)
         except TypeError:
-            raise ValueError("this is no word") from None
+            raise ValueError("the membership message is malformed") from None
         return cls(
             MembershipMessageKind(kind),
             _parse_name(home),
@@ -74,7 +74,7 @@ class MembershipMessage:
 
 def _parse_claim(name: Any, address: Any, boot: Any, incarnation: Any, state: Any, by: Any) -> MemberClaim:
     if not name or not address:
-        raise ValueError("a node has a name and an address")
+        raise ValueError("the membership message lacks a node's name or address")
     return MemberClaim(
         _parse_name(name),
         _parse_name(address),
@@ -87,11 +87,11 @@ def _parse_claim(name: Any, address: Any, boot: Any, incarnation: Any, state: An
 
 def _parse_name(value: Any) -> str:
     if not isinstance(value, str) or len(value) > NAME_MAX:
-        raise ValueError("this is no name")
+        raise ValueError("the membership message has an invalid name")
     return value
 
 
 def _parse_number(value: Any) -> int:
     if type(value) is not int or not 0 <= value < NUMBER_MAX:
-        raise ValueError("this is no number")
+        raise ValueError("the membership message has an invalid number")
     return value

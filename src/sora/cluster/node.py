@@ -351,7 +351,7 @@ class LocalNode:
         try:
             peer_numbers = {str(run): (int(upto), int(clean)) for run, (upto, clean) in numbers.items()}
         except (AttributeError, TypeError):
-            raise ValueError("these are no numbers") from None
+            raise ValueError("the sequence numbers from another node are malformed") from None
         for part in self.ledger.find_missing_facts(peer_numbers):
             self._messenger.send(home, [FACTS, self._messenger.own_address, part.to_json()])
         if asks and self.ledger.is_behind(peer_numbers):

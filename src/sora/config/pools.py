@@ -68,4 +68,4 @@ def find_pool_mistakes(pools: Iterable[BackendPoolSection]) -> Iterator[tuple[in
         names.add(pool.name)
         defaults += pool.default
         if pool.default and defaults > 1:
-            yield number, "is the second default pool"
+            yield number, "is a second default pool, but only one is allowed"

@@ -14,7 +14,7 @@ def normalize_account_name(text: str) -> str:
     """Return the canonical address of an account. Raises `AddressInvalid`."""
     parsed = addresses.parse_account_address(text)
     if parsed.detail is not None:
-        raise AddressInvalid(f"an account's address has no {addresses.DETAIL_SEPARATOR}detail")
+        raise AddressInvalid(f"the address of an account must not contain a {addresses.DETAIL_SEPARATOR}detail")
     return str(parsed)
 
 
@@ -23,9 +23,12 @@ def parse_new_address(text: str) -> str:
     address = normalize_account_name(addresses.CATCH_ALL + text if text.startswith("@") else text)
     local, _, domain = address.rpartition("@")
     if addresses.CATCH_ALL in local and local != addresses.CATCH_ALL:
-        raise AddressInvalid(f"there are no patterns; *@{domain} takes the mail for all addresses that no account has")
+        raise AddressInvalid(
+            f"wildcards are not supported, except *@{domain}, "
+            "which takes the mail for all addresses that no account has"
+        )
     if domain.rpartition(".")[2].isdecimal():
-        raise AddressInvalid(f"{domain} is no domain")
+        raise AddressInvalid(f"{domain} is not a valid domain")
     return address
 
 

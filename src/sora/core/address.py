@@ -83,7 +83,7 @@ def is_account_name(local: str) -> bool:
 def normalize_domain_name(text: str) -> str:
     """Return a domain as the DNS writes it: lower-cased, in A-labels. Raises `AddressInvalid`."""
     if len(text) > DOMAIN_MAX:
-        raise AddressInvalid("the domain is too long")
+        raise AddressInvalid(f"the domain has more than {DOMAIN_MAX} characters")
     lowered = normalize_text("NFC", text).lower().removesuffix(".")
     if not lowered.isascii():
         lowered = _to_a_labels(lowered)
@@ -134,7 +134,7 @@ def write_envelope_address(text: str) -> str:
     local, at, domain = text.rpartition("@")
     local = _unquote_local_part(local)
     if not at or not local or not text.isprintable() or len(text) > ADDRESS_MAX:
-        raise AddressInvalid("an address is written local@domain")
+        raise AddressInvalid("invalid address: expected the form local@domain")
     normalize_domain_name(domain)
     return f"{quote_local_part(local)}@{domain}"
 
@@ -142,7 +142,7 @@ def write_envelope_address(text: str) -> str:
 def _parse_recipient(text: str) -> MailAddress:
     local, at, domain = text.rpartition("@")
     if not at or not local or not domain:
-        raise AddressInvalid("an address is written local@domain")
+        raise AddressInvalid("invalid address: expected the form local@domain")
     if '"' in local or "\\" in local:
         local = _unquote_local_part(local)
     name, separator, detail = normalize_text("NFC", local).lower().partition(DETAIL_SEPARATOR)
@@ -165,7 +165,7 @@ def parse_account_address(text: str) -> MailAddress:
     """
     address = parse_recipient(text)
     if not address.local:
-        raise AddressInvalid("the local part is empty before its detail")
+        raise AddressInvalid("the address has nothing before its +detail")
     if not is_account_name(address.local):
         raise AddressInvalid("the local part is malformed")
     return address

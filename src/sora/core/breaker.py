@@ -55,7 +55,9 @@ class CircuitBreaker:
         if self.state is BreakerState.OPEN and now >= self._open_until:
             self.state, self._trial_began = BreakerState.TRIAL, now
         elif self.state is BreakerState.OPEN or now - self._trial_began > TRIAL_WINDOW:
-            raise ObjectStoreUnavailable("the object store failed too often and is given a rest")
+            raise ObjectStoreUnavailable(
+                "the object store has failed repeatedly, so requests to it are paused for a moment"
+            )
 
     def record_success(self) -> None:
         """Record an answer that shows that the server works, even if it refused the request."""

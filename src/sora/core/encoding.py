@@ -18,9 +18,9 @@ def decode_file_text(content: bytes) -> str:
     except UnicodeDecodeError as error:
         line = content.count(b"\n", 0, error.start) + 1
         raise ValueError(
-            f"line {line} is not UTF-8 but Latin-1, an encoding of Windows, or no text; save the file as UTF-8"
+            f"line {line} is not UTF-8, but perhaps Latin-1, a Windows encoding or binary data; save the file as UTF-8"
         ) from None
     if "\0" in text:
         line = text.count("\n", 0, text.index("\0")) + 1
-        raise ValueError(f"line {line} has a zero octet, as UTF-16 and what is no text do; save the file as UTF-8")
+        raise ValueError(f"line {line} has a NUL byte, so the file may be UTF-16 or binary; save the file as UTF-8")
     return text.replace("\r\n", "\n").replace("\r", "\n")

@@ -64,7 +64,7 @@ def _parse_unix_path(path: str) -> UnixAddress:
         raise _make_complaint(f"unix:{path}", 'the absolute path of a unix socket, such as "unix:/run/sora/lmtp"')
     octets = len(os.fsencode(path))
     if octets > UNIX_PATH_MAX:
-        raise ValueError(f"has a path of {octets} octets; a unix socket's has at most {UNIX_PATH_MAX}")
+        raise ValueError(f"has a path of {octets} bytes; the limit for a unix socket is {UNIX_PATH_MAX}")
     return UnixAddress(path)
 
 

@@ -85,7 +85,7 @@ def parse_uid_set(text: bytes, ranges_max: int) -> UidSet:
     """Parse a `sequence-set`; raises `ValueError` when malformed or of more than `ranges_max` ranges."""
     items = text.split(b",", ranges_max)
     if len(items) > ranges_max:
-        raise ValueError(f"more than {ranges_max} ranges")
+        raise ValueError(f"the message set has more than {ranges_max} ranges")
     ranges = []
     for item in items:
         match = _ITEM.match(item)
@@ -94,7 +94,7 @@ def parse_uid_set(text: bytes, ranges_max: int) -> UidSet:
         first, last = match.group(1), match.group(2) or match.group(1)
         pair = tuple(STAR if n == b"*" else int(n) for n in (first, last))
         if max(pair) > UID_MAX:
-            raise ValueError("number above 4294967295")
+            raise ValueError("the message set has a number above 4294967295")
         ranges.append((pair[0], pair[1]))
     return UidSet(tuple(ranges))
 

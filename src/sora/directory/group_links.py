@@ -19,7 +19,10 @@ async def link_group(directory: UserDirectory, identifier: str, name: str | None
     wanted = row.name if name is None else make_group_name(name)
     entries = [entry for entry in listing.groups or () if entry.name == wanted]
     if wanted is None or len(entries) != 1:
-        raise Impossible(f"the directory has {len(entries)} usable groups with the name {name or row.name}, not one")
+        raise Impossible(
+            f"the directory has {len(entries)} usable groups with the name {name or row.name}, "
+            "but exactly one is needed"
+        )
     [entry] = entries
     for other in rows:
         is_linked = bool(entry.id) and other.link is not None and other.link.directory_id == entry.id

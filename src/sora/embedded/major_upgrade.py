@@ -314,7 +314,8 @@ class VersionMove:
             if different:
                 first = different[0]
                 raise VersionMoveFailed(
-                    f"database {name}: {first}: {before.get(first)} before, {after.get(first)} after"
+                    f"the converted database {name} differs in {first}: {before.get(first)} before, "
+                    f"{after.get(first)} after"
                 )
             await self._run_in_thread(_run_query, new, "ANALYZE", name)
 

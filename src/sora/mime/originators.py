@@ -125,7 +125,7 @@ def split_sent_header(content: bytes) -> tuple[bytes, int]:
     match = HEADER_END.search(content, 0, limits.SENT_HEADER_MAX)
     size = len(content) if match is None else match.end()
     if size > limits.SENT_HEADER_MAX:
-        raise OriginatorsInvalid(f"the header has more than {limits.SENT_HEADER_MAX} octets")
+        raise OriginatorsInvalid(f"the header has more than {limits.SENT_HEADER_MAX} bytes")
     header = content[:size].replace(b"\r\n", b"\n")
     if b"\r" in header or b"\0" in header:
         raise OriginatorsInvalid("the header has a NUL, or a CR without an LF")
@@ -163,7 +163,7 @@ def parse_originator_fields(fields: Iterable[tuple[str, bytes]]) -> Originators:
         size += len(name) + max(len(value), len(plain or b"") + len(" \r"))
         _check_size(name, size)
     if not mailboxes_by_field["from"]:
-        raise OriginatorsInvalid("the message does not say whom it is from")
+        raise OriginatorsInvalid("the message has no address in From")
     for name in ("from", "sender"):
         if len(mailboxes_by_field[name]) > 1:
             raise OriginatorsInvalid(f"the message has several {name.title()} fields", name)
@@ -191,7 +191,7 @@ def rewrite_originators(header: bytes) -> bytes:
 
 def _check_size(name: str, size: int) -> None:
     if size > limits.ORIGINATOR_FIELDS_MAX:
-        raise OriginatorsInvalid(f"From and Sender have more than {limits.ORIGINATOR_FIELDS_MAX} octets", name)
+        raise OriginatorsInvalid(f"From and Sender have more than {limits.ORIGINATOR_FIELDS_MAX} bytes", name)
 
 
 def _check_count(name: str, count: int) -> None:
@@ -252,7 +252,7 @@ def _parse_mailboxes(name: str, value: bytes) -> Iterator[tuple[str, str]]:
     while (mailbox := _MAILBOX.match(value, position)) is not None:
         address = mailbox["bare"] or mailbox["bracketed"]
         if (mailbox["repeated"] or address).lower() != address.lower():
-            raise OriginatorsInvalid(f"the name in {name.title()} is another address: remove it", name)
+            raise OriginatorsInvalid(f"the display name in {name.title()} is a different address: remove it", name)
         words = b" ".join(part.strip() for part in mailbox.group("phrase", "before", "after") if part).strip()
         if mailbox["bare"] and re.fullmatch(_COMMENT, words):
             words = words[1:-1]

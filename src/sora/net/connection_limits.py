@@ -37,14 +37,14 @@ class TrustedProxies:
 class CloseReason(Enum):
     """Why a server closes or refuses a connection; each protocol formats it in its own way."""
 
-    STRANGER = "you may not connect from here"
+    STRANGER = "connections from your IP address are not allowed"
     CROWDED = "too many connections"
     CROWDED_ADDRESS = "too many connections from your address"
     GUESSING = "too many sign-ins failed from your address, try again later"
     IDLE = "idle for too long"
     SLOW = "your input arrives too slowly"
     OVERLONG = "a command took too long"
-    LONG = "connected for very long, please reconnect"
+    LONG = "the connection has reached its maximum duration, please reconnect"
     ERRORS = "too many errors"
     STOPPING = "the server is stopping, please reconnect"
     MOVED = "your mail is on another server now, please reconnect"

@@ -110,7 +110,7 @@ def _parse_certificates(data: bytes) -> list[x509.Certificate]:
             raise ValueError("is DER, not PEM: `openssl x509 -inform der` converts it") from None
         if b"-----BEGIN CERTIFICATE" in data:
             raise ValueError("its certificate is damaged") from None
-        raise ValueError("holds no certificate in PEM") from None
+        raise ValueError("contains no certificate in PEM format") from None
 
 
 def _parse_key(data: bytes, password: bytes | None) -> Any:
@@ -137,11 +137,11 @@ def _decrypt_key(data: bytes, password: bytes | None) -> Any:
     except ValueError:
         if data.startswith(_DER_START):
             raise ValueError("is DER, not PEM: `openssl pkey -inform der` converts it") from None
-        raise ValueError("holds no private key in PEM") from None
+        raise ValueError("contains no private key in PEM format") from None
     try:
         return _load_pem_key(data, password)
     except (ValueError, UnsupportedAlgorithm):
-        raise ValueError("its password is not the configured one") from None
+        raise ValueError("the configured password does not decrypt it") from None
 
 
 def _load_pem_key(data: bytes, password: bytes | None) -> Any:

@@ -12,7 +12,7 @@ from sora.protocols.lmtp.framer import Event, LmtpLine
 from sora.protocols.wire import xclient
 
 T = TypeVar("T")
-_PIPELINED_STARTTLS: Final = reply(501, "5.5.1", "nothing may follow STARTTLS before its answer")
+_PIPELINED_STARTTLS: Final = reply(501, "5.5.1", "data was sent after STARTTLS without waiting for its answer")
 
 
 class LmtpConnectionBase(ClientConnection[Event], Generic[T]):

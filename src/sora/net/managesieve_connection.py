@@ -85,9 +85,11 @@ class ManageSieveConnectionBase(ClientConnection[Event]):
     async def handle_starttls(self) -> None:
         """Handle STARTTLS."""
         if not self.is_starttls_offered or self.user is not None:
-            raise ManageSieveRefusal("TLS cannot be begun now")
+            raise ManageSieveRefusal(
+                "STARTTLS is not available: TLS is active or not configured, or you have signed in already"
+            )
         if self.detect_starttls_injection(self.unread_octets):
-            self.send(bye("nothing may follow STARTTLS before its answer"))
+            self.send(bye("data was sent after STARTTLS without waiting for its answer"))
             return
         self.send(ok("begin TLS"))
         self.begin_tls()
@@ -98,7 +100,7 @@ class ManageSieveConnectionBase(ClientConnection[Event]):
     async def handle_xclient(self, attributes: bytes) -> None:
         """Handle XCLIENT, by which a proxy names its client."""
         if not self.is_trusted_proxy:
-            raise ManageSieveRefusal("only proxies may say that")
+            raise ManageSieveRefusal("XCLIENT is only allowed from trusted proxies")
         try:
             self.apply_xclient(attributes.decode("latin-1"))
         except xclient.XclientMalformed as error:
@@ -122,7 +124,7 @@ class ManageSieveConnectionBase(ClientConnection[Event]):
             self.expect_response()
             event = await self.receive()
         if not isinstance(event, ManageSieveStringLine):
-            raise SaslError("an answer to the challenge is expected")
+            raise SaslError("expected a string as the answer to the SASL challenge")
         return event.text
 
 

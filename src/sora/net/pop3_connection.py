@@ -27,7 +27,7 @@ class Pop3ConnectionBase(ClientConnection[Event]):
     async def handle_xclient(self, attributes: bytes) -> None:
         """Handle XCLIENT, by which a proxy names its client."""
         if not self.is_trusted_proxy:
-            raise Pop3LineMalformed("only proxies may say that")
+            raise Pop3LineMalformed("XCLIENT is only allowed from trusted proxies")
         try:
             self.apply_xclient(attributes.decode("latin-1"))
         except xclient.XclientMalformed as error:
@@ -40,18 +40,18 @@ class Pop3ConnectionBase(ClientConnection[Event]):
         self.refuse_cleartext()
         self.user_name = name.strip()
         # The answer is the same for unknown names, so that it does not reveal which accounts exist.
-        self.send(ok("and the password"))
+        self.send(ok("send PASS"))
 
     async def handle_pass(self, password: bytes) -> None:
         """Handle PASS."""
         self.refuse_cleartext()
         name, self.user_name = self.user_name, None
         if name is None:
-            raise Pop3LineMalformed("USER comes first")
+            raise Pop3LineMalformed("send USER before PASS")
         try:
             text = name.decode()
         except UnicodeDecodeError:
-            raise Pop3LineMalformed("a name is UTF-8") from None
+            raise Pop3LineMalformed("the user name is not valid UTF-8") from None
         await self.sign_in(text, password, "USER")
         await self.start_session()
 

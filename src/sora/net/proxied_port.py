@@ -59,7 +59,7 @@ class ProxiedPort(LeanPort):
             else:
                 self.serve_connection(accepted, peer)
         elif len(self.pending_connections) >= limits.PROXY_HEADERS_WAITING_MAX:
-            self.refuse(accepted, peer, "too many wait for their PROXY header")
+            self.refuse(accepted, peer, "too many connections are waiting for their PROXY header")
         else:
             PendingProxiedConnection(self, accepted, peer, self._proxies, self._reactor).begin()
 

@@ -101,7 +101,7 @@ class SaslSignIn:
             case SaslLookup():
                 return await self._sign_in_with_proof(exchange, step)
             case _:
-                raise Impossible("this mechanism is not supported")
+                raise Impossible("this authentication mechanism is not supported")
 
     async def _sign_in_with_password(self, step: PasswordEvidence) -> SignedIn:
         return await self.gate.admit_with_password(

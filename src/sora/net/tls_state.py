@@ -58,16 +58,16 @@ class TlsState:
 
 
 _NOT_TLS: Final = (
-    "it speaks something else: a proxy with a PROXY header needs proxy_protocol, others a port without TLS"
+    "it does not speak TLS: a proxy that sends a PROXY header needs proxy_protocol, other clients a port without TLS"
 )
 _FAILURE_TEXTS: Final = (
     (("wrong version number", "http request", "https proxy request", "packet length too long"), _NOT_TLS),
-    (("unsupported protocol", "version too low", "alert protocol version"), "it speaks no TLS 1.2"),
-    (("no shared cipher", "alert handshake failure"), "there is no cipher that both know"),
+    (("unsupported protocol", "version too low", "alert protocol version"), "it does not support TLS 1.2 or newer"),
+    (("no shared cipher", "alert handshake failure"), "the client and the server have no cipher in common"),
     (("unknown ca", "certificate unknown", "bad certificate"), "it does not trust the server's certificate"),
     (("alert certificate expired",), "it finds the server's certificate expired"),
     (("did not return a certificate",), "it shows no certificate, and tls_verify requires one"),
-    (("certificate verify failed",), "its certificate is not one that tls_ca_file stands for, or is no longer"),
+    (("certificate verify failed",), "its certificate has expired, or is not issued by an authority in tls_ca_file"),
 )
 _DISCONNECT_TEXTS: Final = ("unexpected eof",)
 

@@ -121,11 +121,14 @@ class StorageCheck:
             return
         record = await journal.read_record()
         if find_state(record) not in (DatabaseState.WRITER, DatabaseState.UNCHECKED) or record.lacks_mail:
-            raise Impossible(f"the orphans may be mail: {explain_state(record)}")
+            raise Impossible(f"the unreferenced objects (orphans) may be mail: {explain_state(record)}")
         if "catalogue" in await journal.list_unmerged_sources():
             await remains.remove_catalogues(self._objects, await remains.list_catalogue_names(self._objects))
         elif await remains.list_earlier_catalogues(journal, self._objects):
-            raise Impossible("the orphans may be mail of an earlier database: run `sora-admin import-s3` first")
+            raise Impossible(
+                "the unreferenced objects (orphans) may be mail of an earlier database: "
+                "run `sora-admin import-s3` first"
+            )
         await journal.forget_declined_states()
 
     async def repair(self, finding: CheckFinding, *, discard_orphans: bool = False) -> bool:
@@ -225,7 +228,7 @@ class StorageCheck:
         known_keys: Deferred[set[str]] | None = self._audit.find_known_keys(old) if old else None
         orphaned_keys = set(old) - (await known_keys if known_keys is not None else set())
         for key in sorted(orphaned_keys):
-            findings.append(CheckFinding("object-orphan", key, f"no body names this object of {sizes[key]} octets"))
+            findings.append(CheckFinding("object-orphan", key, f"no body names this object of {sizes[key]} bytes"))
         return findings, f"{_OBJECTS}:{last}"
 
     async def _check_remaining_bodies(self, after: str) -> tuple[list[CheckFinding], str | None]:
@@ -286,13 +289,13 @@ class StorageCheck:
     def _check_size(self, ref: BodyRef, size: int | None) -> CheckFinding | None:
         label = f"body {ref.id} ({ref.object_key})"
         if size is None:
-            detail = f"the object store has no such object; {ref.size} octets are lost"
+            detail = f"the object store has no such object; {ref.size} bytes are lost"
             return CheckFinding("object-missing", label, detail, (ref.id,))
         if size != ref.size and is_compressed_key(ref.object_key):
-            detail = f"the compressed object is cut short or damaged; the body has {ref.size} octets"
+            detail = f"the compressed object is cut short or damaged; the body has {ref.size} bytes"
             return CheckFinding("object-size", label, detail, (ref.id,))
         if size < ref.size or (size > ref.size and not self._sealed):
-            return CheckFinding("object-size", label, f"the object has {size} octets, the body {ref.size}", (ref.id,))
+            return CheckFinding("object-size", label, f"the object has {size} bytes, the body {ref.size}", (ref.id,))
         return None
 
     async def _is_unchanged(self, ref: BodyRef) -> bool:

@@ -118,7 +118,7 @@ def _convert_parts(raw: bytes, *, eight_bit: bool, utf8: bool) -> Iterator[bytes
 
 def _make_signature_error() -> ConversionImpossible:
     return ConversionImpossible(
-        "the next server takes only ASCII here, and the signed part of the message cannot be converted", "5.6.2"
+        "the next server accepts only ASCII, and a conversion would break the message's signature", "5.6.2"
     )
 
 
@@ -149,7 +149,9 @@ def _encode_body(header: bytes, body: bytes, part: MimePart, *, eight_bit: bool)
     elif kind == b"multipart" or (kind == b"message" and not subtype.startswith(b"global")):
         # RFC 2045 6.4: these types must not be encoded.
         name = (kind + b"/" + subtype).decode("ascii", "replace")
-        raise ConversionImpossible(f"the next server takes only ASCII, and {name} cannot be encoded", "5.6.3")
+        raise ConversionImpossible(
+            f"the next server accepts only ASCII, and a part of type {name} cannot be encoded", "5.6.3"
+        )
     if declaration.type is None:
         charset = b"utf-8" if _is_utf8(body) else b"unknown-8bit"
         header = _add_field(header, b"Content-Type: text/plain; charset=" + charset)
@@ -221,7 +223,9 @@ def _encode_field(piece: bytes) -> bytes:
     field = b"%b: %b\r\n" % (name, value)
     # The next server would break the line anywhere, which can make another address the author.
     if is_originator_field(lowered.decode()) and has_long_line(field):
-        raise ConversionImpossible(f"the next server takes only ASCII, in which {name.decode()} is too long", "5.6.3")
+        raise ConversionImpossible(
+            f"the next server accepts only ASCII, and {name.decode()} is too long once it is encoded", "5.6.3"
+        )
     return field
 
 
@@ -286,7 +290,9 @@ def _encode_domain(domain: bytes) -> bytes:
 
 def _make_address_error(address: bytes) -> ConversionImpossible:
     address_text = address.decode("utf-8", "replace")[:200]
-    return ConversionImpossible(f"the next server takes no address beyond ASCII, such as {address_text!r}", "5.6.9")
+    return ConversionImpossible(
+        f"the next server does not accept non-ASCII addresses, such as {address_text!r}", "5.6.9"
+    )
 
 
 def _encode_parameters(value: bytes) -> bytes:

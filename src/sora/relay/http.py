@@ -105,9 +105,7 @@ class HttpCarrier(MessagePoster):
         """Post a message. Raises the errors of `post`."""
         if ";R" in (letter.dsn_options.by or ""):
             # RFC 2852 4.1.4: the message must only go to a server that respects the time limit.
-            text = (
-                "the relay is an HTTP service, which knows no time limits, and the message is to be returned when late"
-            )
+            text = "the message has a delivery deadline (DELIVERBY), which an HTTP relay does not support"
             raise CarrierRefused(text, "5.3.3", self._url)
         return await self.post(self._url, self._headers, json=_make_request_body(letter))
 

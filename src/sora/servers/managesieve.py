@@ -111,7 +111,7 @@ class ManageSieveProtocol(ManageSieveConnectionBase):
         if name in SIGN_IN_HANDLERS:
             await SIGN_IN_HANDLERS[name](self, *check_arguments(command, _ARGUMENTS[name]))
         elif name not in _HANDLERS:
-            self.send_mistake(f"there is no command {name}")
+            self.send_mistake(f"unknown command {name}")
         elif self.user is None:
             raise ManageSieveRefusal("sign in first")
         else:
@@ -163,7 +163,7 @@ class ManageSieveProtocol(ManageSieveConnectionBase):
     async def handle_unauthenticate(self, user: SignedIn) -> None:
         if self.has_named_client:
             # By XCLIENT it could sign in under another address.
-            raise ManageSieveRefusal("close the connection instead: it comes through a proxy")
+            raise ManageSieveRefusal("UNAUTHENTICATE is not available through a proxy: close the connection instead")
         self.sign_out()
         self._framer.literal_max = limits.MANAGESIEVE_LITERAL_MAX_UNAUTHENTICATED
         self.set_timeout(self.connection_limits.auth_idle_timeout)
@@ -173,7 +173,7 @@ class ManageSieveProtocol(ManageSieveConnectionBase):
 
     async def handle_havespace(self, user: SignedIn, name: bytes, size: int) -> None:
         await self._services.scripts.check_space(user.account, _decode_script_name(name), size)
-        self.send(ok("there is room"))
+        self.send(ok("there is room for the script"))
 
     async def handle_putscript(self, user: SignedIn, name: bytes, text: bytes) -> None:
         report = await self._services.scripts.put_script(user.account, _decode_script_name(name), text)
@@ -235,7 +235,7 @@ def _decode_script_name(octets: bytes) -> str:
     try:
         return octets.decode("utf-8")
     except UnicodeDecodeError:
-        raise ScriptNameInvalid("a script's name is UTF-8") from None
+        raise ScriptNameInvalid("the script's name is not valid UTF-8") from None
 
 
 def _format_success(text: str, warnings: tuple[str, ...]) -> bytes:

@@ -257,7 +257,7 @@ class ProgramBuilder:
             problem = "is a test: use it in an if" if node.name in self.language.tests else "is not a command"
             self.fail(node.at, f"{node.name} {problem}")
         if node.block is not None:
-            self.fail(node.at, f"{node.name} has no block")
+            self.fail(node.at, f"{node.name} takes no block")
         if node.tests:
             self.fail(node.tests[0].at, f"{node.name} takes no test; is a semicolon (;) missing?")
         return signature.build(self, self.bind_arguments(node, signature))
@@ -266,7 +266,7 @@ class ProgramBuilder:
         if self.is_past_require:
             self.fail(node.at, "require must come before all other commands")
         if len(node.arguments) != 1 or not isinstance(node.arguments[0], StringList) or node.tests or node.block:
-            self.fail(node.at, "require is followed by the names of extensions in quotation marks")
+            self.fail(node.at, "require must be followed by the names of extensions in quotation marks")
         names = node.arguments[0]
         unknown = []
         for name, at in zip(names.values, names.places, strict=True):
@@ -305,7 +305,7 @@ class ProgramBuilder:
     def build_test(self, node: SyntaxNode) -> Test:
         """Compile a test."""
         if node.block is not None:
-            self.fail(node.at, f"{node.name} has no block")
+            self.fail(node.at, f"{node.name} takes no block")
         nested = self.language.nesting_tests.get(node.name)
         if nested is not None:
             how_many, combine = nested
@@ -337,7 +337,7 @@ class ProgramBuilder:
         for argument in arguments:
             if not isinstance(argument, TagToken):
                 if len(values) == len(kinds):
-                    self.fail(argument.at, f"{node.name} takes fewer arguments")
+                    self.fail(argument.at, f"{node.name} has too many arguments")
                 values.append(self._check_value(argument, kinds[len(values)]))
                 continue
             option = signature.options_by_tag.get(argument.name)
@@ -386,7 +386,7 @@ class ProgramBuilder:
             option.value_kind is ArgumentKind.STRINGS or (option.value_kind is ArgumentKind.STRING and single)
         ):
             return argument
-        self.fail(tag.at, f"{tag.name} is followed by {option.value_kind.value}")
+        self.fail(tag.at, f"{tag.name} must be followed by {option.value_kind.value}")
 
     # ------------------------------------------------------------ tracing
 

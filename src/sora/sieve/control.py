@@ -157,7 +157,7 @@ def _foreverypart(builder: ProgramBuilder, node: SyntaxNode) -> Step:
     builder.require_extension(node.at, node.name, "foreverypart")
     name = _read_loop_name(builder, node)
     if node.block is None or node.tests:
-        builder.fail(node.at, "foreverypart is followed by a block in braces ({ })")
+        builder.fail(node.at, "foreverypart must be followed by a block in braces ({ })")
     builder.loop_names.append(name)
     try:
         steps = builder.build_block(node.block)

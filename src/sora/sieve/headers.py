@@ -89,7 +89,7 @@ def read_index_option(builder: ProgramBuilder, call: CommandCall) -> slice | Non
             builder.fail(call.node.at, ":last needs :index")
         return None
     if number < 1:
-        builder.fail(call.node.at, ":index counts from 1")
+        builder.fail(call.node.at, ":index must be 1 or greater")
     if call.has_option("last"):
         return slice(-number, None if number == 1 else 1 - number)
     return slice(number - 1, number)
@@ -248,7 +248,7 @@ def _address(builder: ProgramBuilder, call: CommandCall) -> Test:
             and not has_addresses(lowered)
             and not lowered.startswith("x-")
         ):
-            builder.fail(at, f"{name} has no addresses; header tests its text")
+            builder.fail(at, f'the field {name} has no addresses: use the test "header" for its text')
 
     uses_whole_fields = _selects_whole_fields(call)
     if uses_whole_fields:
@@ -327,7 +327,7 @@ def _envelope(builder: ProgramBuilder, call: CommandCall) -> Test:
 def _size(builder: ProgramBuilder, call: CommandCall) -> Test:
     limit = call.values[0]
     if not call.has_option("than") or not isinstance(limit, int):
-        builder.fail(call.node.at, "size is followed by :over or :under")
+        builder.fail(call.node.at, "size must be followed by :over or :under")
     if call.options["than"][0] == "over":
         return lambda run: run.message.size > limit
     return lambda run: run.message.size < limit

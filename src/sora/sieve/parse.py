@@ -76,7 +76,7 @@ def decode_script(octets: bytes) -> tuple[str, str | None]:
             warning = f"line {line}: not in UTF-8, read as windows-1252"
     if (at := text.find("\0")) >= 0:
         line = text.count("\n", 0, at) + 1
-        raise ScriptInvalid([ScriptMistake(line, at - text.rfind("\n", 0, at), "the script has a NUL octet")])
+        raise ScriptInvalid([ScriptMistake(line, at - text.rfind("\n", 0, at), "the script contains a NUL byte")])
     return text.replace("\r\n", "\n").replace("\r", "\n"), warning
 
 
@@ -93,7 +93,7 @@ def _decode_marked(octets: bytes, name: str) -> str:
         return octets.decode(name)
     except UnicodeDecodeError as error:
         raise ScriptInvalid(
-            [ScriptMistake(1, 1, f"the script is marked as {name.upper()}, but octet {error.start} is invalid")]
+            [ScriptMistake(1, 1, f"the script is marked as {name.upper()}, but byte {error.start} is invalid")]
         ) from None
 
 
@@ -205,7 +205,9 @@ def _read_tokens(source: ScriptText, start: int, end: int) -> Iterator[tuple[str
             # A line that begins with a dot has one more (RFC 5228 2.4.2).
             yield "string", ("\n" + match["lines"]).replace("\n..", "\n.")[1:].replace("\n", "\r\n"), at
         elif kind == "unclosed":
-            raise ScriptInvalid([source.make_mistake(at, "this text has no end: a line with only a dot")])
+            raise ScriptInvalid(
+                [source.make_mistake(at, "this multi-line text has no end: add a line with only a dot")]
+            )
         elif kind == "unreadable":
             raise ScriptInvalid([source.make_mistake(at, _explain_unreadable(source.text, at))])
         else:
@@ -220,7 +222,7 @@ def _explain_unreadable(text: str, at: int) -> str:
     if text[at] in "“”„«»":
         return 'strings must be in straight quotation marks (")'
     if text[at].isdigit():
-        return "a number ends in a digit or in K, M or G"
+        return "a number must end in a digit, or in K, M or G"
     return f"{text[at]!r} has no meaning here"
 
 
@@ -295,7 +297,7 @@ class _ScriptParser:
         digits, unit = self.value.rstrip("KMGkmg"), self.value[-1:].upper()
         value = int(digits[:20]) * _UNITS[unit if unit in "KMG" else ""]
         if len(digits) > 20 or value > SIEVE_NUMBER_MAX:
-            self._fail(self.at, f"numbers go up to {SIEVE_NUMBER_MAX}")
+            self._fail(self.at, f"the number is larger than {SIEVE_NUMBER_MAX}")
         token = NumberToken(value, self.at)
         self._advance()
         return token

@@ -213,7 +213,7 @@ def _notify(builder: ProgramBuilder, call: CommandCall) -> Step:
     importance = call.get_option_strings("importance")
     level = builder.read_constants(importance, ":importance")[0] if importance else "2"
     if level not in ("1", "2", "3"):
-        builder.fail(call.node.at, ':importance is "1", "2" or "3"')
+        builder.fail(call.node.at, ':importance must be "1", "2" or "3"')
     option_strings = call.get_option_strings("options")
     options = builder.build_texts(option_strings)
     for option in options:

@@ -59,7 +59,7 @@ class BatchedLedger(Generic[T]):
         """Write the remaining records, for `STOP_TIMEOUT` seconds at most."""
         ending = aio.start(self._write_rest()).addErrback(self._log_bug)
         with suppress(Busy):
-            await aio.timeout(ending, STOP_TIMEOUT, self._clock, lambda: Busy("the database takes its time"))
+            await aio.timeout(ending, STOP_TIMEOUT, self._clock, lambda: Busy("the database is too slow to answer"))
         if self._waiting:
             self._count_lost(len(self._waiting))
             self._waiting.clear()

@@ -141,7 +141,7 @@ def read_index_size(trailer: bytes) -> int:
         raise Corrupt("a pack is cut short")
     length, magic = TRAILER.unpack(trailer)
     if magic != MAGIC:
-        raise Corrupt("a pack has no end that this version knows")
+        raise Corrupt("a pack is damaged, or has a format that this version does not know")
     return int(length)
 
 

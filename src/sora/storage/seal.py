@@ -68,7 +68,7 @@ class KeyRing:
 
     def __init__(self, keys: Sequence[bytes]) -> None:
         if not keys or any(len(key) != KEY_SIZE for key in keys):
-            raise ValueError(f"a sealing key has {KEY_SIZE} octets, and there must be one at least")
+            raise ValueError(f"at least one sealing key is needed, and each must have {KEY_SIZE} bytes")
         self._keys = {_make_key_id(key): key for key in keys}
         self.sealing_key_id = _make_key_id(keys[0])
 
@@ -84,7 +84,9 @@ class KeyRing:
         """Return the cipher of one object. Raises `SealingKeyMissing`."""
         key = self._keys.get(key_id)
         if key is None:
-            raise SealingKeyMissing(f"the object was sealed with key {key_id.hex()}, which is not on the ring")
+            raise SealingKeyMissing(
+                f"the object was sealed with key {key_id.hex()}, which is not in `storage.sealing.keys`"
+            )
         return AESGCM(hmac.digest(key, _KEY_LABEL + salt + name.encode(), hashlib.sha256))
 
 
@@ -136,7 +138,7 @@ def _unseal_object(ring: KeyRing, name: str, data: bytes) -> bytes | None:
     if header is None:
         return None
     if len(data) != compute_sealed_size(header.length):
-        raise Corrupt("a sealed object does not have its length")
+        raise Corrupt("a sealed object is damaged: its length is wrong")
     return _open_chunks(ring, name, header, memoryview(data)[_HEADER.size :], 0)
 
 
@@ -295,7 +297,7 @@ class SealedObjectStore:
         expected = min((last + 1) * CHUNK, header.length) - first * CHUNK + (last + 1 - first) * TAG
         chunks = memoryview(data)[chunks_at - read_at : chunks_at - read_at + expected]
         if len(chunks) != expected:
-            raise Corrupt("a sealed object does not have its length")
+            raise Corrupt("a sealed object is damaged: its length is wrong")
         opened = await self._run_by_size(
             expected, _open_chunks, self._ring, find_object_name(key), header, chunks, first
         )
@@ -317,7 +319,7 @@ class SealedObjectStore:
 
     def _check_clear_allowed(self, data: bytes) -> bytes:
         if not self._clear_allowed:
-            raise Corrupt("an object is stored in clear, which is not allowed")
+            raise Corrupt("an object is stored unencrypted, which is not allowed")
         return data
 
     async def _run_by_size(self, octets: int, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:

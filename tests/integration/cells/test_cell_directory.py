@@ -69,7 +69,7 @@ class CellRegistrationTests(DirectoryTests):
                 await self.cells.add_cell("two")
         finally:
             self.sql("two", "DELETE FROM schema_version WHERE version = 9999")
-        with self.assertRaisesRegex(ConfigurationInvalid, "is no cell yet"):
+        with self.assertRaisesRegex(ConfigurationInvalid, "is not a cell yet"):
             await self.cells.open_cell("two")
         self.sql("two", "INSERT INTO own_cell VALUES (true, 'other', 5)")
         with self.assertRaisesRegex(Impossible, "is the cell other"):

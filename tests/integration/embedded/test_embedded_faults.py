@@ -159,7 +159,7 @@ class KillTests(StateTests):
             await self.until(lambda: cluster.read_lock(data) is not None)
             with self.assertRaises(ConfigurationInvalid) as caught:
                 await self.server().start()
-            self.assertIn(f"process {alone.pid} works alone", str(caught.exception))
+            self.assertIn(f"process {alone.pid} runs PostgreSQL in single-user mode", str(caught.exception))
             self.assertIsNone(alone.poll())
         await self.start_and_check()
 

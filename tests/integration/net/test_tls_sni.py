@@ -134,7 +134,7 @@ class ClientCertificateCase(TwoCertificateCase):
             self.assertEqual(shown, ANNA.certificate)
 
     def test_missing_and_untrusted_client_certificates_get_distinct_errors(self) -> None:
-        for whose, why in ((None, "shows no certificate"), (UNRELATED, "is not one that tls_ca_file stands for")):
+        for whose, why in ((None, "shows no certificate"), (UNRELATED, "is not issued by an authority in tls_ca_file")):
             self.more.clear()
             # With TLS 1.3 the client believes that it is done until it reads.
             with contextlib.suppress(ssl.SSLError):
@@ -153,7 +153,7 @@ class NoTlsCase(TwoCertificateCase):
                 self.until(lambda: self.more and self.more[-1].reason is not None)
             reason = self.more[-1].reason
             assert reason is not None and reason.value is not None
-            self.assertIn("speaks something else", tls_state.describe_failure(reason.value), said)
+            self.assertIn("does not speak TLS", tls_state.describe_failure(reason.value), said)
 
     def test_client_disconnect_during_the_tls_handshake_is_not_reported_as_a_failure(self) -> None:
         for said in (b"", b"\x16\x03\x01"):

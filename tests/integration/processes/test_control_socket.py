@@ -33,7 +33,7 @@ class ControlSocketTests(unittest.TestCase):
 
     async def handle_request(self, request: dict[str, Any]) -> list[Any]:
         if request["errand"] == "begin command":
-            raise ValueError("this server runs no operations")
+            raise ValueError("this server cannot run administration commands")
         self.asked.append(request)
         if request["errand"] == "throttle list":
             return [[ENTRY], [{**ENTRY, "blocked": 0.0, "delay": 1.0}, WAITING]]

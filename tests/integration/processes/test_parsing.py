@@ -242,7 +242,7 @@ class ParsingTests(unittest.TestCase):
 
     async def test_parsing_pool_aborts_a_job_that_exceeds_the_memory_limit_and_runs_the_next_job(self) -> None:
         pool = self.make(max_memory=1 << 28)
-        with self.assertRaisesRegex(TooCostly, "octets of memory"):
+        with self.assertRaisesRegex(TooCostly, "bytes of memory"):
             await pool.run(take_memory, LARGE)
         self.assertEqual(await pool.run(process_of, LARGE), self.starter.started[-1])
 

@@ -76,7 +76,7 @@ class ReuseTests(ProxyTests):
         )
         _, port = await self.proxy("imap_proxy", behind)
         for said in ((), (b"b NOOP",), (b"b NOOP", b"c NOOP")):
-            self.assertIn(b"* BYE see you soon", await in_thread(run_session, port, *said))
+            self.assertIn(b"* BYE logging out", await in_thread(run_session, port, *said))
         self.assertNotIn(b"z LOGOUT", heard)
         for said in ((b"b STATUS x",), (b"a NOOP\r\nb STATUS x",), (b"a NOOP\r\nb APPEND x {10+}",)):
             answer = await in_thread(run_session, port, *said)

@@ -163,7 +163,7 @@ class RehearsalTests(InstallationCase):
 
     @long_test
     async def test_rehearsal_replaces_no_real_database_and_joins_no_cells(self) -> None:
-        with self.assertRaisesRegex(BackupFailed, "is no rehearsal: use an empty database"):
+        with self.assertRaisesRegex(BackupFailed, "is not a rehearsal: use an empty database"):
             await self.restore(is_rehearsal=True, replace=True)
         await self.lose_database()
         self.settings += '[cells.directory]\nhosts = ["127.0.0.1"]\n[[pool]]\nname = "one"\nbackends = ["127.0.0.1"]\n'

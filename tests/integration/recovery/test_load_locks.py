@@ -78,7 +78,7 @@ class LoadLockTests(unittest.SynchronousTestCase):
 
     def test_account_that_is_created_before_the_lock_is_not_dropped(self) -> None:
         error = self.assertRaises(BackupFailed, self.load_while_account_is_created("COMMIT").result, 60)
-        self.assertIn("has got an account meanwhile", str(error))
+        self.assertIn("an account was created in the database meanwhile", str(error))
         self.loader.close()
         self.assertEqual(server().execute(self.name, "TABLE accounts"), [(1,)])
 

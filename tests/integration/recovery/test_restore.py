@@ -417,7 +417,9 @@ class DamagedJournalTests(InstallationCase):
 
     async def assert_only_the_operator_gives_up(self, reason: str) -> None:
         await self.lose_database()
-        with self.assertRaisesRegex(BackupFailed, f"{reason}.*last whole point.*--accept-missing-parts"):
+        with self.assertRaisesRegex(
+            BackupFailed, f"{reason}.*last moment that can be restored.*--accept-missing-parts"
+        ):
             await self.import_objects()
         self.assertEqual(await self.store.accounts.list_accounts(), [])
         await self.assert_state(DatabaseState.WAITING)
@@ -469,7 +471,7 @@ class DamagedJournalTests(InstallationCase):
         await self.write_journal()
         await self.stored.delete(await self.list_keys(names.BASES_PREFIX))
         await self.lose_database()
-        with self.assertRaisesRegex(BackupFailed, "no whole point.*--without-later-mail"):
+        with self.assertRaisesRegex(BackupFailed, "no moment can be restored.*--without-later-mail"):
             await self.restore()
         result = await self.restore(with_later_mail=False)
         self.assertIn("later changes of addresses", str(result.not_restored))

@@ -68,7 +68,7 @@ class TlsTests(unittest.TestCase):
         server = self.serve("other.example.org")
         with self.assertRaises(ObjectStoreUnavailable) as caught:
             await self.store(server).put("a", b"data")
-        self.assertIn("certificate is for another name", str(caught.exception))
+        self.assertIn("certificate does not match the host name", str(caught.exception))
         self.assertEqual(server.s3.requests, [])
 
     async def test_s3_client_uses_path_style_urls_if_the_certificate_does_not_cover_the_bucket_host(self) -> None:

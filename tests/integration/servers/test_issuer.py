@@ -49,7 +49,7 @@ class DocumentsTests(TestCase):
             ("cut", ""),
             ("moved", "the status 302"),
             ("broken", "the status 500"),
-            ("text", "no JSON object"),
+            ("text", "not a JSON object"),
         ):
             issuer.fault = fault
             self.assertIn(words, await self.expect_failure(documents, issuer.url + "/keys"), fault)

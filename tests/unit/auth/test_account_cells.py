@@ -101,7 +101,7 @@ class ExportTests(SynchronousTestCase):
             ("password;maildir", "thirteenchars;ann/", "may be a hash"),
             ("password", "{CRAM-MD5}" + DIGEST, "cannot be used"),
             ("password", "!$1$salt$" + "a" * 22, "cannot be used"),
-            ("active", "", "can be 1 or 0"),
+            ("active", "", "must be 1 or 0"),
             ("quota", "1,024 MB", "thousands or a fraction"),
             ("userPrincipalName", "ann_example.org#EXT#@firm.onmicrosoft.com", "guest"),
             ("name", "n" * 201, "more than 200"),

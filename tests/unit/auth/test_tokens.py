@@ -168,7 +168,7 @@ class SignedTokensTests(TokensCase):
     def test_urls_in_the_kid_jku_and_x5u_headers_of_a_jwt_are_never_fetched(self) -> None:
         claims = {"iss": ISSUER, "aud": AUDIENCE, "exp": int(time.time()) + 600, "email": NAME}
         for name in ("../../etc/passwd", "https://evil.example/keys", "", "FIRST"):
-            self.assertIn("no such key", self.refused(self.issuer.signed(claims, kid=name)), name)
+            self.assertIn("does not publish", self.refused(self.issuer.signed(claims, kid=name)), name)
         headers = {"jku": "https://evil.example/keys", "x5u": "https://evil.example/x"}
         self.assertEqual(self.good(self.issuer.signed(claims, **headers)).name, NAME)
         self.assertLessEqual(set(self.issuer.asked), {"/.well-known/openid-configuration", "/keys"})
@@ -212,7 +212,7 @@ class SignedTokensTests(TokensCase):
         self.assertEqual(self.good(nameless).name, NAME)
         self.issuer.keys["second"] = rsa.generate_private_key(65_537, 2_048)
         self.clock.advance(3_600)
-        self.assertIn("no such key", self.refused(nameless))
+        self.assertIn("does not publish", self.refused(nameless))
 
     def test_jwt_verification_fails_temporarily_while_the_issuer_is_down(self) -> None:
         self.issuer.away = "no route"
@@ -284,7 +284,7 @@ class IntrospectedTokensTests(TokensCase):
         self.good("good")
         del self.issuer.active["good"]
         self.clock.advance(60)
-        self.assertIn("not good", self.refused("good"))
+        self.assertIn("as inactive", self.refused("good"))
 
     def test_token_is_refused_if_its_introspection_response_has_wrong_claims(self) -> None:
         self.tokens = self.make_verifier(audience=("mail",))
@@ -292,7 +292,7 @@ class IntrospectedTokensTests(TokensCase):
             ({"iss": "https://evil.example"}, "another issuer"),
             ({"aud": "other"}, "someone else"),
             ({"aud": None}, "someone else"),
-            ({"nbf": 500}, "not good yet"),
+            ({"nbf": 500}, "not valid yet"),
             ({"exp": 0}, "expired"),
             ({"exp": math.nan}, "expired"),
             ({"email": None}, "no claim email"),

@@ -48,5 +48,5 @@ class SealingTests(unittest.TestCase):
 
     async def test_stored_tls_private_key_cannot_be_read_with_the_wrong_encryption_key(self) -> None:
         key = await self.vault("first", "first").put({"key": "secret"})
-        with self.assertRaisesRegex(ObjectStoreUnavailable, "which is not on the ring"):
+        with self.assertRaisesRegex(ObjectStoreUnavailable, "which is not in"):
             await self.vault("second", "second").get(key)

@@ -45,10 +45,10 @@ class SpellingTests(SynchronousTestCase):
 
     def test_invalid_account_address_is_refused_with_the_reason(self) -> None:
         for text, reason in (
-            ("ann", "written local@domain"),
-            ("@example.org", "written local@domain"),
-            ("ann@", "written local@domain"),
-            ("+x@example.org", "empty before its detail"),
+            ("ann", "expected the form local@domain"),
+            ("@example.org", "expected the form local@domain"),
+            ("ann@", "expected the form local@domain"),
+            ("+x@example.org", "nothing before its"),
             ("a..b@example.org", "local part"),
             ('"two words"@example.org', "local part"),
             ('"ann@example.org"@example.org', "local part"),
@@ -61,7 +61,7 @@ class SpellingTests(SynchronousTestCase):
             ("ann@exa mple.org", "domain"),
             ("ann@-example.org", "domain"),
             ("ann@bücher\u202e.example", "internationalized"),
-            ("ann@" + "ü" * 300, "too long"),
+            ("ann@" + "ü" * 300, "more than"),
         ):
             with self.assertRaises(AddressInvalid, msg=text) as caught:
                 parse_account_address(text)

@@ -16,8 +16,8 @@ class DecodeTests(SynchronousTestCase):
     def test_decoding_a_non_utf8_file_fails_without_revealing_its_content_in_the_error(self) -> None:
         for content, told in (
             (TEXT.encode("utf-16"), "is saved in UTF-16; save it as UTF-8"),
-            ("x = 1".encode("utf-16-be"), "line 1 has a zero octet"),
-            (f"x = 1\n{TEXT}".encode("latin-1"), "line 2 is not UTF-8 but Latin-1"),
+            ("x = 1".encode("utf-16-be"), "line 1 has a NUL byte"),
+            (f"x = 1\n{TEXT}".encode("latin-1"), "line 2 is not UTF-8, but perhaps Latin-1"),
         ):
             error = self.assertRaises(ValueError, decode_file_text, content)
             self.assertIn(told, str(error))

@@ -30,7 +30,7 @@ class AddressTests(SynchronousTestCase):
         longest = "/" + "ü" * (UNIX_PATH_MAX // 2)
         self.assertEqual(parse_address(f"unix:{longest}"), UnixAddress(longest))
         error = self.assertRaises(ValueError, parse_address, f"unix:{longest}x")
-        self.assertEqual(str(error), "has a path of 108 octets; a unix socket's has at most 107")
+        self.assertEqual(str(error), "has a path of 108 bytes; the limit for a unix socket is 107")
 
     def test_listen_addresses_that_share_a_port_are_detected_as_overlapping(self) -> None:
         for one, other, wanted in (

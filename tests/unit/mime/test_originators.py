@@ -201,4 +201,4 @@ class PlainFormTests(SynchronousTestCase):
 
     def test_field_names_count_towards_the_size_limit_for_headers_that_name_the_sender(self) -> None:
         header = b"From: a@b\r\n" + b"Resent-From:%b@b\r\n" % (b"a" * (limits.ORIGINATOR_FIELDS_MAX // 80 - 8)) * 80
-        self.assertIn("octets", str(self.assertRaises(OriginatorsInvalid, read_originators, header)))
+        self.assertIn("bytes", str(self.assertRaises(OriginatorsInvalid, read_originators, header)))

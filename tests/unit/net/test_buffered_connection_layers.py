@@ -101,7 +101,7 @@ class LayersTests(SynchronousTestCase):
         self.lines._unpacker._budget = 1_000_000  # type: ignore[union-attr]
         self.lines.dataReceived(deflated(bytes(50_000_000)))
         self.clock.pump([0.0] * 2_000)
-        self.assertIn("too much", self.lines.reason)
+        self.assertIn("too large", self.lines.reason)
         self.assertTrue(self.transport.disconnecting)
         self.assertLess(self.lines.fed, 1_000_000 + 60_000 * limits.INFLATE_RATIO_MAX)
 
@@ -109,7 +109,7 @@ class LayersTests(SynchronousTestCase):
     def test_invalid_deflate_stream_closes_the_connection(self) -> None:
         self.begin()
         self.lines.dataReceived(b"this is plain text\n")
-        self.assertIn("no compressed stream", self.lines.reason)
+        self.assertIn("not a valid DEFLATE stream", self.lines.reason)
         self.assertTrue(self.transport.disconnecting)
 
     def test_connection_reads_compressed_and_then_uncompressed_data_from_one_tcp_segment(self) -> None:

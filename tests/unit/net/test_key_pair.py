@@ -84,7 +84,9 @@ class KeyPairTests(SynchronousTestCase):
             certificates = ServerCertificates(self.cert, key, password=Secret(PASSWORD.decode()))
             self.assertEqual(self.sent(certificates), [LEAF.certificate])
             certificates.serverConnectionForTLS(None).get_context().check_privatekey()
-            self.assertIn(f"{key}: its password is not the configured one", self.complaint(self.cert, key, b"wrong"))
+            self.assertIn(
+                f"{key}: the configured password does not decrypt it", self.complaint(self.cert, key, b"wrong")
+            )
         # An unneeded password is ignored.
         ServerCertificates(self.cert, self.key, password=Secret("x"))
 
@@ -113,12 +115,12 @@ class KeyPairTests(SynchronousTestCase):
         for cert, key, reasons in (
             (none, self.key, [f"{none}: No such file"]),
             (self.cert, none, [f"{none}: No such file"]),
-            (none, text, [f"{none}: No such file", f"{text}: holds no private key in PEM"]),
+            (none, text, [f"{none}: No such file", f"{text}: contains no private key in PEM format"]),
             (self.directory, self.key, [f"{self.directory}: Is a directory"]),
-            (text, self.key, [f"{text}: holds no certificate in PEM"]),
+            (text, self.key, [f"{text}: contains no certificate in PEM format"]),
             (half, self.key, [f"{half}: its certificate is damaged"]),
-            (self.cert, self.cert, [f"{self.cert}: holds no private key"]),
-            (self.key, self.key, [f"{self.key}: holds no certificate"]),
+            (self.cert, self.cert, [f"{self.cert}: contains no private key"]),
+            (self.key, self.key, [f"{self.key}: contains no certificate"]),
             (der, self.key, [f"{der}: is DER, not PEM"]),
             (self.cert, key_der, [f"{key_der}: is DER, not PEM"]),
             (self.cert, foreign, [f"{foreign}: is not the key of {self.cert}", "CN=mail.example.org"]),

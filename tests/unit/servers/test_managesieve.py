@@ -91,14 +91,16 @@ class ManageSieveCase(SynchronousTestCase):
 class ProxyTests(ManageSieveCase):
     def test_managesieve_offers_and_accepts_xclient_only_for_trusted_proxies(self) -> None:
         self.assertNotIn("XCLIENT", self.transport.value().decode())
-        self.assertEqual(self.talk(b"XCLIENT ADDR=192.0.2.9\r\n"), 'NO "only proxies may say that"\r\n')
+        self.assertEqual(
+            self.talk(b"XCLIENT ADDR=192.0.2.9\r\n"), 'NO "XCLIENT is only allowed from trusted proxies"\r\n'
+        )
         self.protocol, self.transport = self.connect(address="198.51.100.1")
         self.assertIn(b'"XCLIENT"\r\n', self.transport.value())
-        self.assertEqual(self.talk(b"XCLIENT ADDR=here\r\n"), 'NO "ADDR is an IP address"\r\n')
+        self.assertEqual(self.talk(b"XCLIENT ADDR=here\r\n"), 'NO "ADDR must be an IP address"\r\n')
         said = b"XCLIENT ADDR=192.0.2.9 PORT=4190 SESSION=abc TTL=4\r\n"
         self.assertEqual(self.talk(said + SIGN_IN), 'OK "updated"\r\nOK "signed in"\r\n')
         self.assertEqual((self.protocol.peer, self.protocol.name), ("192.0.2.9", "abc"))
-        self.assertEqual(self.talk(said), 'NO "only proxies may say that"\r\n')
+        self.assertEqual(self.talk(said), 'NO "XCLIENT is only allowed from trusted proxies"\r\n')
         # Otherwise the client could name another address and guess passwords from there.
         self.assertTrue(self.talk(b"UNAUTHENTICATE\r\n").startswith("NO "))
 
@@ -133,7 +135,9 @@ class SigningInTests(ManageSieveCase):
     def test_managesieve_authenticate_without_tls_gets_encrypt_needed(self) -> None:
         self.protocol, self.transport = self.connect(secure=False)
         self.assertIn('"SASL" ""\r\n', self.transport.value().decode())
-        self.assertEqual(self.talk(SIGN_IN), 'NO (ENCRYPT-NEEDED) "sign in over TLS"\r\n')
+        self.assertEqual(
+            self.talk(SIGN_IN), 'NO (ENCRYPT-NEEDED) "signing in requires an encrypted connection (TLS)"\r\n'
+        )
 
     def test_managesieve_login_gets_trylater_during_a_database_outage(self) -> None:
         login = self.store.accounts.find_login_account
@@ -165,7 +169,7 @@ class ScriptTests(ManageSieveCase):
         self.talk(SIGN_IN)
 
     def test_managesieve_supports_every_step_from_uploading_a_script_to_deleting_it(self) -> None:
-        self.assertEqual(self.talk(b'HAVESPACE "my rules" 5000\r\n'), 'OK "there is room"\r\n')
+        self.assertEqual(self.talk(b'HAVESPACE "my rules" 5000\r\n'), 'OK "there is room for the script"\r\n')
         self.assertEqual(self.talk(b'PUTSCRIPT "my rules" {7+}\r\nkeep;\r\n\r\n'), 'OK "stored"\r\n')
         self.assertEqual(self.talk(b'SETACTIVE "my rules"\r\n'), 'OK "done"\r\n')
         self.assertEqual(self.talk(b'RENAMESCRIPT "my rules" "r\xc3\xbcles"\r\n'), 'OK "renamed"\r\n')
@@ -192,7 +196,7 @@ class ScriptTests(ManageSieveCase):
             (b'RENAMESCRIPT "a" "b"', "ALREADYEXISTS"),
         ):
             self.assertTrue(self.talk(command + b"\r\n").startswith(f"NO ({code}) "), command)
-        self.assertRegex(self.talk(b'PUTSCRIPT "\xff" "keep;"\r\n'), '^NO "a script\'s name is UTF-8"')
+        self.assertRegex(self.talk(b'PUTSCRIPT "\xff" "keep;"\r\n'), '^NO "the script\'s name is not valid UTF-8"')
         self.assertRegex(self.talk(b'PUTSCRIPT "" "keep;"\r\n'), '^NO "the script\'s name is empty"')
 
     def test_managesieve_echoes_the_tag_of_noop_and_disconnects_after_logout(self) -> None:
@@ -202,7 +206,7 @@ class ScriptTests(ManageSieveCase):
 
     def test_managesieve_sends_bye_after_too_many_unknown_commands(self) -> None:
         said = self.talk(b"EHLO\r\n" * 100)
-        self.assertIn('NO "there is no command EHLO"\r\n', said)
+        self.assertIn('NO "unknown command EHLO"\r\n', said)
         self.assertTrue(said.endswith('BYE "too many errors"\r\n'))
 
     def test_managesieve_sends_bye_at_server_shutdown(self) -> None:

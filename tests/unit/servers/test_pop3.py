@@ -21,12 +21,14 @@ PLAIN = b64encode(f"\0{USER}\0{PASSWORD}".encode())
 
 class ProxyTests(Pop3Case):
     def test_pop3_offers_and_accepts_xclient_only_for_trusted_proxies(self) -> None:
-        self.assertEqual(self.talk(b"XCLIENT ADDR=192.0.2.9\r\n"), "-ERR only proxies may say that\r\n")
+        self.assertEqual(
+            self.talk(b"XCLIENT ADDR=192.0.2.9\r\n"), "-ERR XCLIENT is only allowed from trusted proxies\r\n"
+        )
         self.protocol, self.transport = self.connect(address="198.51.100.1")
         self.assertEqual(self.transport.value(), b"+OK [XCLIENT] sora ready\r\n")
-        self.assertEqual(self.talk(b"XCLIENT ADDR=here\r\n"), "-ERR ADDR is an IP address\r\n")
+        self.assertEqual(self.talk(b"XCLIENT ADDR=here\r\n"), "-ERR ADDR must be an IP address\r\n")
         said = b"XCLIENT ADDR=2001:db8::7 PORT=4110 SESSION=wA+abc/1 TTL=4 FORWARD=Zm9vPWJhcg==\r\n"
-        self.assertEqual(self.talk(said + SIGN_IN), "+OK updated\r\n+OK and the password\r\n+OK 3 messages\r\n")
+        self.assertEqual(self.talk(said + SIGN_IN), "+OK updated\r\n+OK send PASS\r\n+OK 3 messages\r\n")
         self.assertEqual((self.protocol.peer, self.protocol.name), ("2001:db8::7", "wA+abc/1"))
         self.assertEqual(self.talk(said), "-ERR you have signed in already\r\n")
 
@@ -35,7 +37,7 @@ class ProxyTests(Pop3Case):
         self.assertIn("XSIGNOUT\r\n", self.talk(b"CAPA\r\n"))
         self.talk(b"XCLIENT ADDR=192.0.2.9 SESSION=first\r\n" + SIGN_IN)
         answer = self.talk(b"DELE 1\r\nXSIGNOUT first\r\n")
-        self.assertEqual(answer, "+OK to be deleted at the end\r\n+OK 1 deleted, goodbye\r\n")
+        self.assertEqual(answer, "+OK marked for deletion at QUIT\r\n+OK 1 deleted, goodbye\r\n")
         self.assertIsNone(self.protocol.user)
         self.assertEqual(self.talk(b"STAT\r\n"), "-ERR sign in first\r\n")
         answer = self.talk(b"XCLIENT ADDR=192.0.2.10 SESSION=second\r\n" + SIGN_IN)
@@ -43,7 +45,7 @@ class ProxyTests(Pop3Case):
         self.assertEqual(self.protocol.peer, "192.0.2.10")
 
     def test_pop3_refuses_xsignout_from_a_client_that_is_not_a_trusted_proxy(self) -> None:
-        refusal = "-ERR only proxies may say that\r\n"
+        refusal = "-ERR XSIGNOUT is only allowed from the proxy of this session\r\n"
         self.talk(SIGN_IN)
         self.assertEqual(self.talk(b"XSIGNOUT x\r\n"), refusal)
         self.protocol, self.transport = self.connect(address="198.51.100.1")
@@ -71,7 +73,7 @@ class SigningInTests(Pop3Case):
 
     def test_pop3_login_with_a_user_name_and_a_password_succeeds(self) -> None:
         self.assertEqual(self.transport.value(), b"+OK sora ready\r\n")
-        self.assertEqual(self.talk(SIGN_IN), "+OK and the password\r\n+OK 3 messages\r\n")
+        self.assertEqual(self.talk(SIGN_IN), "+OK send PASS\r\n+OK 3 messages\r\n")
         self.assertEqual(self.talk(SIGN_IN), "-ERR you have signed in already\r\n" * 2)
 
     def test_pop3_auth_works_with_and_without_an_initial_response(self) -> None:
@@ -89,29 +91,39 @@ class SigningInTests(Pop3Case):
             (b"\xff\0", "-ERR the response is not base64\r\n"),
             (b"A" * 4_100, "-ERR the response is too long\r\n"),
             (b"A" * 40_000, "-ERR the response is too long\r\n"),
-            (b64encode(b"\0a\0b\0c"), "-ERR a PLAIN message has two NULs\r\n"),
+            (
+                b64encode(b"\0a\0b\0c"),
+                "-ERR the PLAIN message is malformed: expected three fields, separated by NUL\r\n",
+            ),
             (b64encode(b"\0a\0b"), "-ERR [AUTH] the name or the password is wrong\r\n"),
         ):
             self.assertEqual(self.talk(b"AUTH PLAIN\r\n"), "+ \r\n")
             self.assertEqual(self.talk(answer + b"\r\n"), text)
-        self.assertEqual(self.talk(b"AUTH PLAIN =\r\n"), "-ERR a PLAIN message has two NULs\r\n")
-        self.assertEqual(self.talk(b"AUTH NTLM\r\n"), "-ERR this mechanism is not supported\r\n")
+        self.assertEqual(
+            self.talk(b"AUTH PLAIN =\r\n"),
+            "-ERR the PLAIN message is malformed: expected three fields, separated by NUL\r\n",
+        )
+        self.assertEqual(self.talk(b"AUTH NTLM\r\n"), "-ERR this authentication mechanism is not supported\r\n")
         self.assertRegex(self.talk(SIGN_IN), r"\r\n\+OK 3 messages\r\n\Z")
 
     def test_pop3_refuses_a_wrong_password_or_unknown_user_only_at_the_pass_command(self) -> None:
         for name in (USER, "nobody@example.org", "\udcff"):
             said = self.talk(b"USER %b\r\nPASS x\r\n" % name.encode("utf-8", "surrogateescape"))
-            self.assertTrue(said.startswith("+OK and the password\r\n-ERR "), said)
-        self.assertEqual(self.talk(b"USER a\r\nPASS x\r\n")[22:], "-ERR [AUTH] the name or the password is wrong\r\n")
-        self.assertEqual(self.talk(b"PASS x\r\n"), "-ERR USER comes first\r\n")
+            self.assertTrue(said.startswith("+OK send PASS\r\n-ERR "), said)
+        self.assertEqual(
+            self.talk(b"USER a\r\nPASS x\r\n"), "+OK send PASS\r\n-ERR [AUTH] the name or the password is wrong\r\n"
+        )
+        self.assertEqual(self.talk(b"PASS x\r\n"), "-ERR send USER before PASS\r\n")
         self.assertEqual(self.talk(b"STAT\r\n"), "-ERR sign in first\r\n")
 
     def test_pop3_refuses_every_login_command_without_tls(self) -> None:
         self.protocol, self.transport = self.connect(secure=False)
         self.assertNotRegex(self.talk(b"CAPA\r\n"), "SASL|USER\r\nSASL|STLS")
         for command in (b"USER a", b"PASS a", b"AUTH PLAIN", b"AUTH PLAIN " + PLAIN):
-            self.assertEqual(self.talk(command + b"\r\n"), "-ERR sign in over TLS\r\n")
-        self.assertEqual(self.talk(b"STLS\r\n"), "-ERR TLS cannot be begun now\r\n")
+            self.assertEqual(self.talk(command + b"\r\n"), "-ERR signing in requires an encrypted connection (TLS)\r\n")
+        self.assertEqual(
+            self.talk(b"STLS\r\n"), "-ERR STLS is not available: TLS is already active, or not configured\r\n"
+        )
 
     def test_data_pipelined_after_stls_closes_the_connection(self) -> None:
         certificates: Any = object()
@@ -120,7 +132,7 @@ class SigningInTests(Pop3Case):
             self.protocol, self.transport = self.connect(secure=False)
             self.assertIn("\r\nSTLS\r\n", self.talk(b"CAPA\r\n"))
             said = self.talk(b"STLS\r\n" + ahead)
-            self.assertEqual(said, "-ERR nothing may follow STLS before its answer\r\n")
+            self.assertEqual(said, "-ERR data was sent after STLS without waiting for its answer\r\n")
             self.assertTrue(self.transport.disconnecting)
             self.lose(self.protocol)
 
@@ -143,7 +155,10 @@ class SigningInTests(Pop3Case):
             self.assertIn(f"\r\n{capability}\r\n", said)
         self.assertEqual(self.talk(b"LANG\r\n"), "+OK languages follow\r\nen English\r\ni-default English\r\n.\r\n")
         self.assertEqual(self.talk(b"LANG en-GB\r\nLANG *\r\n")[:7], "+OK en ")
-        self.assertEqual(self.talk(b"LANG de\r\n"), "-ERR this language is not spoken here\r\n")
+        self.assertEqual(
+            self.talk(b"LANG de\r\n"),
+            "-ERR this language is not supported; LANG without an argument lists the languages\r\n",
+        )
         self.assertEqual(self.talk(b"UTF8\r\n")[:4], "+OK ")
 
 
@@ -165,7 +180,7 @@ class InboxTests(Pop3Case):
         header = "Return-Path: <>\r\nSubject: 3\r\n\r\n"
         for count, body in ((0, ""), (2, "1\r\n2\r\n"), (3, "1\r\n2\r\n3\r\n"), (999_999_999, "1\r\n2\r\n3\r\n")):
             said = self.talk(b"TOP 3 %d\r\n" % count)
-            self.assertEqual(said, f"+OK the top follows\r\n{header}{body}.\r\n")
+            self.assertEqual(said, f"+OK top of message follows\r\n{header}{body}.\r\n")
         self.assertEqual(self.bodies.calls.count("read_bodies"), 3)
 
     def test_pop3_unique_ids_are_stable_across_sessions(self) -> None:
@@ -224,7 +239,7 @@ class InboxTests(Pop3Case):
         )
 
     def test_pop3_applies_deletions_in_one_batch_at_quit(self) -> None:
-        self.assertEqual(self.talk(b"DELE 1\r\nDELE 3\r\n"), "+OK to be deleted at the end\r\n" * 2)
+        self.assertEqual(self.talk(b"DELE 1\r\nDELE 3\r\n"), "+OK marked for deletion at QUIT\r\n" * 2)
         self.assertEqual(self.talk(b"DELE 1\r\nRETR 1\r\n"), "-ERR message 1 is deleted\r\n" * 2)
         self.assertEqual(self.talk(b"STAT\r\n"), f"+OK 1 {len(TRACE + MAIL[1])}\r\n")
         self.assertEqual(self.uids(), [1, 2, 3])
@@ -259,7 +274,7 @@ class InboxTests(Pop3Case):
         self.deliver(b"Subject: 4\r\n\r\n")
         self.successResultOf(self.store.messages.remove(self.inbox.id, [1], actor))
         self.assertEqual(self.talk(b"RETR 1\r\n"), "-ERR message 1 has been deleted by another program\r\n")
-        self.assertEqual(self.talk(b"DELE 1\r\nDELE 2\r\n"), "+OK to be deleted at the end\r\n" * 2)
+        self.assertEqual(self.talk(b"DELE 1\r\nDELE 2\r\n"), "+OK marked for deletion at QUIT\r\n" * 2)
         self.assertEqual(self.talk(b"LIST\r\n"), f"+OK sizes follow\r\n3 {len(TRACE + MAIL[2])}\r\n.\r\n")
         self.assertEqual(self.talk(b"QUIT\r\n"), "+OK 1 deleted, goodbye\r\n")
         self.assertEqual(self.uids(), [3, 4])
@@ -325,7 +340,7 @@ class MemoryTests(Pop3Case):
         self.assertEqual(self.talk(b"RE"), "")
         self.assertEqual(self.talk(b"TR 2\r\n"), self.expected(2))
         self.talk(b"NO")
-        self.assertEqual(self.talk(b"NOOP\r\n"), "-ERR there is no command NONOOP\r\n")
+        self.assertEqual(self.talk(b"NOOP\r\n"), "-ERR unknown command NONOOP\r\n")
         self.talk(b"NOOP\r")
         self.assertEqual(self.talk(b"\n"), "+OK done\r\n")
         self.assertEqual(self.talk(b"NOOP\r\n"), "+OK done\r\n")
@@ -338,7 +353,7 @@ class MemoryTests(Pop3Case):
 class EndingTests(Pop3Case):
     def test_pop3_ends_the_session_after_too_many_unknown_commands(self) -> None:
         said = self.talk(b"EHLO\r\n" * 100)
-        self.assertEqual(said.count("-ERR there is no command EHLO\r\n"), limits.BAD_COMMANDS_MAX)
+        self.assertEqual(said.count("-ERR unknown command EHLO\r\n"), limits.BAD_COMMANDS_MAX)
         self.assertTrue(said.endswith("-ERR too many errors\r\n"))
 
     def test_overlong_pop3_line_gets_err(self) -> None:
@@ -376,7 +391,7 @@ class LockingTests(Pop3Case):
     def test_second_pop3_session_is_refused_while_the_inbox_is_locked(self) -> None:
         first, _ = self.protocol, self.talk(SIGN_IN)
         self.protocol, self.transport = self.connect()
-        refused = "+OK and the password\r\n-ERR [IN-USE] another session is using the inbox\r\n"
+        refused = "+OK send PASS\r\n-ERR [IN-USE] another session is using the inbox\r\n"
         self.assertEqual(self.talk(SIGN_IN), refused)
         self.lose(first)
         self.assertTrue(self.talk(SIGN_IN).endswith("+OK 3 messages\r\n"))

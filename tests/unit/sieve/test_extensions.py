@@ -359,7 +359,7 @@ class RejectTests(ScriptTests):
 
     def test_sieve_script_fails_if_the_reject_action_is_combined_with_an_action_such_as_fileinto(self) -> None:
         for other in ('fileinto "a";', "keep;", 'redirect "a@example.org";', 'vacation "x";'):
-            self.assertIn("does not go together", str(self.failure(f'reject "no"; {other}')))
+            self.assertIn("cannot be combined", str(self.failure(f'reject "no"; {other}')))
 
 
 class VacationTests(ScriptTests):
@@ -568,7 +568,7 @@ class ExternalFactTests(ScriptTests):
         self.assertEqual(
             (one.notify, one.ret, one.by_time, one.by_mode, one.by_trace), ("FAILURE,DELAY", "HDRS", 600, "N", True)
         )
-        self.assertIn(":notify is", self.mistake('redirect :notify "never,delay" "a@example.org";'))
+        self.assertIn(":notify must be", self.mistake('redirect :notify "never,delay" "a@example.org";'))
 
 
 class EventTests(ScriptTests):

@@ -37,7 +37,7 @@ class ReadingTests(ScriptTests):
     def test_nul_octet_in_a_sieve_script_is_a_compile_error_with_its_position(self) -> None:
         with self.assertRaises(ScriptInvalid) as caught:
             compile_script(b"keep;\n# \0")
-        self.assertEqual(str(caught.exception), "line 2, column 3: the script has a NUL octet")
+        self.assertEqual(str(caught.exception), "line 2, column 3: the script contains a NUL byte")
 
     def test_sieve_comments_are_allowed_between_any_tokens(self) -> None:
         self.assertEqual(self.mailboxes("# one\n/* two\n * three */ keep /**/ ; # end"), ["INBOX"])
@@ -92,11 +92,11 @@ class CompileErrorTests(ScriptTests):
             ('redirect "nobody";', "line 1, column 10: 'nobody' is not a valid mail address"),
             (
                 'if address "subject" "x" { stop; }',
-                "line 1, column 12: subject has no addresses; header tests its text",
+                'line 1, column 12: the field subject has no addresses: use the test "header" for its text',
             ),
             ("keep; }", "line 1, column 7: a command is expected here, not '}'"),
             ("if anyof (true false) { stop; }", "line 1, column 16: true takes no other test; is a comma missing?"),
-            ("if size :over 12abc { stop; }", "line 1, column 15: a number ends in a digit or in K, M or G"),
+            ("if size :over 12abc { stop; }", "line 1, column 15: a number must end in a digit, or in K, M or G"),
         ):
             self.assertEqual(self.mistake(script), said)
 

@@ -76,7 +76,7 @@ class NewHost:
         reasons = list(find_unsafe_settings(self.configuration))
         for key, path in self.folders.items():
             if not _is_data_folder(path):
-                reasons.append(f"needs the folder {str(path)!r} for {key}, which is no data folder")
+                reasons.append(f"needs the folder {str(path)!r} for {key}, which is not a data folder")
         if any(parent in self.folders.values() for parent in self.configuration.embedded.state.parents):
             reasons.append(self._explain_exchangeable_state())
         if self.domains and (hostname := self.configuration.process.hostname):

@@ -240,7 +240,7 @@ def _restore_everything(request: RestoreRequest, *, replace: bool, is_rehearsal:
     configuration = request.invocation.load_configuration()
     state = configuration.embedded.state
     if is_rehearsal and request.invocation.state is None and request.invocation.find_config() in (None, HOST_FILE):
-        raise click.UsageError("a rehearsal must not replace the real server: give it its own --config")
+        raise click.UsageError("--rehearse needs its own --config, so that it does not replace the real server")
     volume_names = ["mail"] if host.is_container_host() and state == unit.STATE else []
 
     async def work(backups: OpenBackups) -> "tuple[Backup | None, BackupRestoreResult | RestorePlan]":
@@ -343,9 +343,9 @@ def _restore_host(request: RestoreRequest, *, replace: bool, asks: bool) -> None
     from sora.host.setup.host import has_systemctl
 
     if os.geteuid() != 0:
-        exit_refused("only root sets up a host; --files shows what the backup has")
+        exit_refused("only root can set up a host; --files shows what the backup has")
     if asks and not sys.stdin.isatty():
-        raise click.UsageError("no terminal to ask on: use --yes, or --files to look first")
+        raise click.UsageError("cannot ask for confirmation without a terminal: use --yes, or --files to look first")
     # Services and their accounts must be able to enter the folders that are made.
     os.umask(0o022)
 

@@ -220,7 +220,7 @@ def set_targets(
 
     async def replace(_: OperationCaller, present: Sequence[str]) -> Sequence[str]:
         if not (targets or present):
-            raise Impossible(f"{email} has no targets yet: name some")
+            raise Impossible(f"{email} has no targets yet: give at least one address")
         return targets or present
 
     forward = _change_targets(invocation, email, replace, **options)

@@ -51,7 +51,7 @@ def show(invocation: Invocation, *, account: str, as_json: bool) -> None:
 def release(invocation: Invocation, *, email: str | None, domain: str | None, issuer: str | None, yes: bool) -> None:
     """Release links, and end the sign-ins of their accounts. The next token links each account again."""
     if (email is None) == (domain is None and issuer is None):
-        raise click.UsageError("name either --email, or --domain, --issuer or both")
+        raise click.UsageError("give either --email alone, or at least one of --domain and --issuer")
     confirm("Release the links? Each account then opens for the first user who has its address.", yes=yes)
 
     async def work(api: OperationCaller) -> int:

@@ -30,7 +30,7 @@ from sora.core.units import format_size
 
 def _parse_count(text: str) -> int:
     if not text.isdecimal():
-        raise ValueError(f"{text!r} is no whole number")
+        raise ValueError(f"{text!r} is not a whole number")
     return int(text)
 
 
@@ -75,7 +75,7 @@ def _call_and_print(
     from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
 
     if (email is None) == (domain is None) or (shared and domain is None):
-        raise click.UsageError("name either --email or --domain; --shared goes with --domain")
+        raise click.UsageError("give either --email or --domain; --shared needs --domain")
 
     async def work(api: OperationCaller) -> QuotaUsage:
         if email is not None or shared:
@@ -119,9 +119,9 @@ def show(invocation: Invocation, /, **scope: Any) -> None:
 def set_(invocation: Invocation, /, *, storage: object, messages: object, mailboxes: object, **scope: Any) -> None:
     """Set limits. Others stay unchanged, or as in `[quota]`."""
     if storage is None and messages is None and mailboxes is None:
-        raise click.UsageError("name --storage, --messages or --mailboxes")
+        raise click.UsageError("give at least one of --storage, --messages and --mailboxes")
     if mailboxes is not None and scope["domain"] is not None and not scope["shared"]:
-        raise click.UsageError("a domain has no limit of mailboxes")
+        raise click.UsageError("--mailboxes cannot be set for a whole domain, only for an account or with --shared")
     scope |= {"storage": storage, "messages": messages, "mailboxes": mailboxes}
     _call_and_print(invocation, set_quota, set_domain_quota, **scope)
 

@@ -41,7 +41,9 @@ def _parse_ids(values: Iterable[str]) -> tuple[str, ...]:
         try:
             parse_expunged_id(value)
         except ValueError:
-            raise click.BadParameter(f"{value!r} is no message that `sora-admin messages deleted` names") from None
+            raise click.BadParameter(
+                f"{value!r} is not the ID of a deleted message: `sora-admin messages deleted` lists the IDs"
+            ) from None
     return tuple(dict.fromkeys(values))
 
 
@@ -162,7 +164,7 @@ def restore_messages(
     """
     ids = _parse_ids((*ids, *more))
     if not (ids or mailbox or since or until or at):
-        raise click.UsageError("name messages by their IDs, or --mailbox, --since, --until or --at")
+        raise click.UsageError("choose the messages by their IDs, or with --mailbox, --since, --until or --at")
 
     async def work(api: OperationCaller) -> RestoredMessageCount:
         done = await api(

@@ -62,7 +62,7 @@ def reset(invocation: Invocation, *, account: str, yes: bool) -> None:
     names = invocation.run_with_api(work)
     print_text(f"{account} has no second factor now")
     if names:
-        step = f"revoke that of a lost device with `sora-admin credentials revoke {account} NAME`"
+        step = f"revoke the password of a lost device with `sora-admin credentials revoke {account} NAME`"
         print_note(f"warning: these app passwords still open the account: {', '.join(names)}; {step}")
 
 

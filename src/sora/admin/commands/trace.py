@@ -56,7 +56,7 @@ def trace(invocation: Invocation, /, *, as_json: bool, **sought: Any) -> None:
     The last delivery first; with --json one object a line. Exit code 1 if there is none.
     """
     if not (sought["queue_id"] or sought["message_id"] or sought["recipient"] or sought["sender"]):
-        raise click.UsageError("name --queue-id, --message-id, --recipient or --sender")
+        raise click.UsageError("give at least one of --queue-id, --message-id, --recipient and --sender")
 
     async def work(api: OperationCaller) -> tuple[TracedMessages, bool]:
         traced = await api(trace_message, **sought)

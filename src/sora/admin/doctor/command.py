@@ -46,7 +46,7 @@ def doctor(
     if unknown := [check for check in checks if check not in CHECKS]:
         raise click.BadParameter(f"{unknown[0]!r} is not one of {', '.join(CHECKS)}", param_hint="CHECK")
     if (report or test_report) and (checks or domains or as_json):
-        raise click.UsageError("a report chooses its checks and domains itself, and prints no JSON")
+        raise click.UsageError("--report and --test-report cannot be combined with checks, domains or --json")
     if invocation.config is None and CONFIG.exists():
         invocation.config = CONFIG
     if report and not test_report:

@@ -384,7 +384,7 @@ class AccountMover:
             nonlocal renewed_at, compared
             compared += rows
             if rows_max is not None and compared > rows_max + len(accounts) * 100:
-                raise Busy("too much has changed for a short pause")
+                raise Busy("too much has changed during the move to copy it in a short pause")
             if self._reactor.seconds() > renewed_at + PAUSE_TIME / 3:
                 renewed_at = self._reactor.seconds()
                 await self._leaving.renew_pause(accounts)
@@ -392,7 +392,7 @@ class AccountMover:
         for _ in range(_ROUNDS_MAX):
             if await copier.copy_round(accounts, self._subject.domain, is_paused=True, on_step=keep_paused):
                 return
-        raise Busy("the copy does not become equal to the source")
+        raise Busy(f"the copy still differs from the source after {_ROUNDS_MAX} rounds of copying")
 
     async def _check_arrival(self) -> None:
         """Raise `Impossible` if the target was restored after the accounts had left the source."""

@@ -105,9 +105,9 @@ def set_up_host(
     _require_postfix()
     asks = not (yes or dry_run)
     if asks and not sys.stdin.isatty():
-        raise click.UsageError("no terminal to ask on: use --yes, or --dry-run to look first")
+        raise click.UsageError("cannot ask for confirmation without a terminal: use --yes, or --dry-run to look first")
     if not dry_run and not host.is_root():
-        exit_refused("only root sets up a host; --dry-run shows what would be done")
+        exit_refused("only root can set up a host; --dry-run shows what would be done")
     mail_site = _collect_answers(invocation, domain, hostname, email, asks=asks)
     mail_site = _choose_authority(mail_site, acme_directory_url, acme_ca_file, has_certificate=cert_file is not None)
     mail_site = attrs.evolve(mail_site, report_to=report_to or mail_site.report_to)
@@ -222,10 +222,10 @@ def _choose_smarthost(
 ) -> SmarthostChoice | None:
     """Return the smarthost from the options, and ask for its password; None if they say nothing about one."""
     if password_file is not None and not user:
-        raise click.UsageError("--smarthost-password-file belongs to --smarthost-user")
+        raise click.UsageError("--smarthost-password-file needs --smarthost-user")
     if address is None:
         if user is not None:
-            raise click.UsageError("--smarthost-user belongs to --smarthost")
+            raise click.UsageError("--smarthost-user needs --smarthost")
         return SmarthostChoice(None, own_senders_only=False) if removes else None
     if removes:
         raise click.UsageError("use either --smarthost or --no-smarthost")
@@ -244,7 +244,7 @@ def _choose_senders(
     """Return the choice with the senders that its smarthost takes; `senders` is `--smarthost-senders`."""
     if choice is None or choice.smarthost is None:
         if senders is not None:
-            raise click.UsageError("--smarthost-senders belongs to --smarthost")
+            raise click.UsageError("--smarthost-senders needs --smarthost")
         return choice
     if senders is None and not is_dry_run:
         senders = _find_smarthost_senders(choice.smarthost, hostname, asks=asks)
@@ -267,7 +267,9 @@ def _read_smarthost_password(user: str, file: Path | None) -> str:
     """Return the password from a file or the terminal. Raises `ValueError`."""
     if file is None:
         if not sys.stdin.isatty():
-            raise ValueError("no terminal to ask for the smarthost's password on: use --smarthost-password-file")
+            raise ValueError(
+                "cannot ask for the smarthost's password without a terminal: use --smarthost-password-file"
+            )
         return str(click.prompt(f"The password of {user} at the smarthost", hide_input=True))
     try:
         password = file.read_text("utf-8").rstrip("\n")
@@ -284,7 +286,7 @@ def _choose_authority(
     """Return the answers with the authority from the options, if there is one."""
     if directory_url is None:
         if ca_file is not None:
-            raise click.UsageError("--acme-ca-file belongs to --acme-directory-url")
+            raise click.UsageError("--acme-ca-file needs --acme-directory-url")
         return wanted
     if has_certificate:
         raise click.UsageError("with --cert-file no certificate is ordered: leave out --acme-directory-url")
@@ -301,7 +303,7 @@ def _ask_question(question: str, given: str | None, likely: str, reading: Callab
 def _find_certificate(cert_file: Path | None, key_file: Path | None, hostname: str) -> OperatorCertificate | None:
     """Return the certificate from the options, or certbot's; None if there is neither."""
     if (cert_file is None) != (key_file is None):
-        raise click.UsageError("--cert-file and --key-file belong together")
+        raise click.UsageError("--cert-file and --key-file must be given together")
     if cert_file is None or key_file is None:
         return certificate.find_certbot_certificate(hostname)
     return certificate.check_certificate(cert_file, key_file, hostname)

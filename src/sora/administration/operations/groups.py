@@ -139,7 +139,7 @@ async def create_group(caller: AdministrationCaller, command: CreateGroup) -> Me
     if (main_domain := (await caller.services.store.domains.read_alias_domains()).get(domain)) is not None:
         raise Impossible(f"{domain} is an alias of {main_domain}: create the group there")
     if await list_group_parts(caller, command.group):
-        raise AccountExists("the group exists")
+        raise AccountExists("the group already exists")
     group_id = None
     changes = await plan_group_changes(caller, command.group, command.memberships)
     for change in changes or [GroupChange(caller, command.group)]:
@@ -241,7 +241,7 @@ async def create_shared_mailbox(caller: AdministrationCaller, command: CreateSha
         row = await caller.find_account_to_open(command.email)
         domains = await caller.services.store.domains.list_organisation_domains(command.domain)
         if row.address.rpartition("@")[2] not in domains:
-            raise Impossible(f"{command.email} is not of {command.domain}")
+            raise Impossible(f"{command.email} is not in the domain {command.domain}")
         creator = row.id
     store = caller.services.store
     name = validate_mailbox_name(command.name)

@@ -23,7 +23,7 @@ def parse_sender(value: str) -> str:
     """Return the canonical form of an account's address or of `$group@domain`. Raises `ValueError`."""
     identifier = make_address_parser(parse_identifier)(value)
     if identifier == ANYONE:
-        raise ValueError("name an account or a group")
+        raise ValueError("must be an account or a group, not `anyone`")
     return identifier
 
 

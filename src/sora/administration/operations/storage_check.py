@@ -87,7 +87,7 @@ async def _check_part(
             return await check.check_next_part(command.after)
         return await check.check_account_part(account, caller.services.store.descriptions, command.after)
     except ValueError:
-        raise Impossible("`after` is not a `next_after` of this check") from None
+        raise Impossible("`after` is invalid: use the `next_after` of an earlier answer of this check") from None
 
 
 @OPERATIONS.add("GET", "/check", in_domain=False)

@@ -25,7 +25,7 @@ async def find_membership(
     if selected or configuration.uses_mail_storage():
         database = f"the database of {selected}" if selected else "the database"
         step = "run `sora-admin cells init` or `cells add` first, or `restore --at latest` for a lost cell"
-        raise ConfigurationInvalid([f"{database} is no cell yet: {step}"])
+        raise ConfigurationInvalid([f"{database} is not a cell yet: {step}"])
     return None
 
 

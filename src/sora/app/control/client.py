@@ -77,7 +77,7 @@ def send_control_request(
         except (FileNotFoundError, ConnectionRefusedError):
             continue
         except PermissionError:
-            missed.append(f"{path}: only the server's account and root may ask it")
+            missed.append(f"{path}: permission denied: run the command as root, or as the server's account")
         except OSError as error:
             missed.append(f"no server answers at {path}: {error.strerror or error}")
         if request.is_for_one_server:
@@ -87,7 +87,7 @@ def send_control_request(
     if missed:
         raise ServerNotRunning("; ".join(missed) + ("; the other servers of this host were reached" if replies else ""))
     if not replies:
-        raise ServerNotRunning(f"the server does not run: nothing listens at {state / SOCKET_NAME}")
+        raise ServerNotRunning(f"the server is not running: nothing listens at {state / SOCKET_NAME}")
     # A plugin refuses what concerns only the others, such as a backend of another protocol.
     if all("error" in reply for reply in replies.values()):
         raise ControlRequestRefused(str(next(iter(replies.values()))["error"]))

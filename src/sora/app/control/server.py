@@ -88,7 +88,7 @@ class _ControlRequest(LineOnlyReceiver):
         try:
             request = json.loads(line)
             if not isinstance(request, dict):
-                raise ValueError("a request is a JSON object")
+                raise ValueError("the request must be a JSON object")
             answer: dict[str, Any] = {"answers": await self._server.handle_request(request)}
         except (ValueError, SoraError) as error:
             answer = {"error": str(error)}

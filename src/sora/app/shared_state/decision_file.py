@@ -26,9 +26,13 @@ class OperatorDecisions:
         except FileNotFoundError:
             return default
         except (OSError, ValueError) as error:
-            raise ConfigurationInvalid([f"{self._file}: {error}; remove it to decide anew"]) from None
+            raise ConfigurationInvalid(
+                [f"{self._file}: {error}; delete it to start without the saved assignments and states of backends"]
+            ) from None
         if not isinstance(decisions, kind):
-            raise ConfigurationInvalid([f"{self._file}: is damaged; remove it to decide anew"])
+            raise ConfigurationInvalid(
+                [f"{self._file}: is damaged; delete it to start without the saved assignments and states of backends"]
+            )
         return decisions
 
     def write(self, decided: Any) -> None:

@@ -269,7 +269,7 @@ class ClusterNodes:
 
     def _require_node(self) -> "LocalNode":
         if self.node is None:
-            raise ValueError("this server is in no cluster: [cluster] is not enabled")
+            raise ValueError("this server is not in a cluster: [cluster] is not enabled")
         return self.node
 
     async def ask_other_nodes(self, request: RequestMessage) -> NodeAnswers:

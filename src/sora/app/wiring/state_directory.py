@@ -44,8 +44,8 @@ def choose_state_directory(
     if has_state(beside):
         raise ConfigurationInvalid(
             [
-                f"{file}: there is a state directory beside it, {beside}, and one here, {state_here}: "
-                "name one: embedded.state"
+                f"{file}: there are two state directories, {beside} beside the file and {state_here} here: "
+                "choose one with embedded.state"
             ]
         )
     log.warn(

@@ -70,18 +70,20 @@ def parse_domain(text: str) -> str:
         bare_domain = bare_domain[scheme.end() :].partition("/")[0]
     bare_domain = bare_domain.rpartition("@")[2]
     if bare_domain != text.strip():
-        raise ValueError(f"{text} is no domain" + (f"; {bare_domain} is one" if _is_domain(bare_domain) else ""))
+        raise ValueError(
+            f"{text} is not a domain" + (f"; did you mean {bare_domain}?" if _is_domain(bare_domain) else "")
+        )
     try:
         domain = normalize_domain_name(bare_domain)
     except AddressInvalid:
-        raise ValueError(f"{text} is no domain: one has labels of letters, digits and hyphens, and dots") from None
+        raise ValueError(f"{text} is not a domain: only letters, digits, hyphens and dots are allowed") from None
     last = domain.rpartition(".")[2]
     if last == domain:
-        raise ValueError(f"{text} is no domain that mail comes to from outside: it has one label, example.org has two")
+        raise ValueError(f"{text} is not a domain that can get mail from outside: it needs a dot, as in example.org")
     if last.isdecimal():
-        raise ValueError(f"{text} is an address, no domain")
+        raise ValueError(f"{text} is an IP address, not a domain")
     if "_" in domain:
-        raise ValueError(f"{text} is no domain for mail: _ is for records of services")
+        raise ValueError(f"{text} is not a mail domain: it must not contain _")
     return domain
 
 
@@ -101,9 +103,11 @@ def parse_email(text: str, domain: str) -> str:
     except AddressInvalid as error:
         raise ValueError(f"{text} cannot be the address of an account: {error}") from None
     if normalized_address.startswith("*@"):
-        raise ValueError("the first account is a person's; a catch-all can be its alias later")
+        raise ValueError(
+            "the first account cannot be a catch-all: name a person's address, and add the catch-all as an alias later"
+        )
     if normalized_address.rpartition("@")[2] != domain:
-        raise ValueError(f"{text} is not of {domain}, whose first account it is to be")
+        raise ValueError(f"the first account must be in the domain {domain}, and {text} is not")
     return normalized_address
 
 

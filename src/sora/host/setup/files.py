@@ -104,7 +104,7 @@ def find_obstacle(path: Path) -> str | None:
     else:
         above = next(parent for parent in path.parents if parent.exists())
         if not above.is_dir():
-            return f"{path} cannot be written: {above} is no folder"
+            return f"{path} cannot be written: {above} is not a folder"
     if not os.access(above, os.W_OK | os.X_OK):
         return f"{path} cannot be written: nothing may be put into {above}"
     return None

@@ -49,7 +49,7 @@ async def open_account(
         address = f"{site.email.rpartition('@')[0]}@{main_domain}"
         row = await _find_account(storage, address)
         if row is None or row.status is not AccountStatus.ACTIVE:
-            raise AccountExists(f"{site.domain} is an alias of {main_domain}, and {address} is no active account")
+            raise AccountExists(f"{site.domain} is an alias of {main_domain}, and {address} is not an active account")
         return FirstAccount(row=row, is_new=False, new_aliases=())
     row = await _find_account(storage, site.email)
     free = [alias for alias in site.aliases if await _find_account(storage, alias) is None]

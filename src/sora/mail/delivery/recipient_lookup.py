@@ -23,7 +23,7 @@ from sora.storage.interfaces.accounts import AddressLookup, RecipientRow, descri
 log = Logger()
 
 REFUSED_LEAVER_TEXT: Final = "this address no longer takes mail"
-_AWAITED_TEXT: Final = "after a restore, the account of this address is not back yet"
+_AWAITED_TEXT: Final = "the account of this address has not been restored yet, try again later"
 
 
 async def resolve_recipients(accounts: AddressLookup, written: Sequence[str]) -> list[DeliveryTarget | SoraError]:

@@ -91,7 +91,7 @@ class EmailEditor:
             if not count % EMAILS_PER_TURN:
                 await self._pause()
             if change.mailboxes is not None and not change.mailboxes <= view.mailboxes.keys():
-                outcome.failed[change.email] = NoSuchMailbox("a mailbox does not exist")
+                outcome.failed[change.email] = NoSuchMailbox("one of the given mailboxes does not exist")
                 continue
             messages = view.find_email(change.email)
             key = change.edits, change.mailboxes, describe_situation(messages)

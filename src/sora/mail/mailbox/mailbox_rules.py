@@ -60,7 +60,7 @@ def validate_mailbox_name(name: str) -> str:
     except UnicodeEncodeError:
         raise MailboxNameInvalid("the mailbox name is not valid Unicode") from None
     if octets > MAILBOX_NAME_MAX:
-        raise LimitReached(f"the mailbox name has more than {MAILBOX_NAME_MAX} octets")
+        raise LimitReached(f"the mailbox name has more than {MAILBOX_NAME_MAX} bytes")
     levels = name.split(SEPARATOR)
     if len(levels) > MAILBOX_DEPTH_MAX:
         raise LimitReached(f"the mailbox name has more than {MAILBOX_DEPTH_MAX} levels")

@@ -48,7 +48,10 @@ def parse_entry_name(text: str) -> str:
     """Return the canonical name of an entry. Raises `EntryInvalid`."""
     name = text.lower()
     if len(name) > limits.METADATA_ENTRY_MAX or not name.isascii() or _ENTRY.match(name) is None:
-        raise EntryInvalid("an entry name begins with /private/ or /shared/ and has no * or %")
+        raise EntryInvalid(
+            "invalid entry name: it must begin with /private/ or /shared/, "
+            f"have at most {limits.METADATA_ENTRY_MAX} ASCII characters, and contain no * or %"
+        )
     return name
 
 
@@ -127,7 +130,7 @@ class MetadataUseCases:
         if any(entry + "/" in (PRIVATE_PREFIX, SHARED_PREFIX) for entry in values):
             raise EntryInvalid("the name of an entry is missing after its prefix")
         if any(value is not None and len(value) > limits.METADATA_VALUE_MAX for value in values.values()):
-            raise ValueTooLong(f"the value has more than {limits.METADATA_VALUE_MAX} octets")
+            raise ValueTooLong(f"the value has more than {limits.METADATA_VALUE_MAX} bytes")
         shared = any(entry.startswith(SHARED_PREFIX) for entry in values)
         if not mailbox:
             if shared:
@@ -139,7 +142,9 @@ class MetadataUseCases:
             raise NotPermitted(DENIED_TEXT)
         if SPECIAL_USE in values:
             if len(values) > 1 or self._sharing.is_foreign(mailbox):
-                raise NotPermitted("the special use must be set alone, and only for an own mailbox")
+                raise NotPermitted(
+                    "the special use must be set in a command of its own, and only on your own mailboxes"
+                )
             await self._mailboxes.set_special_use(access.mailbox, _parse_special_use(values[SPECIAL_USE]))
             return
         if shared and "w" not in access.rights:

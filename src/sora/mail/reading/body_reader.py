@@ -389,7 +389,7 @@ class CachedBodyReader:
         if data is None:
             if failure is not None:
                 raise BodyUnavailable(f"the body cannot be read now: {failure}") from failure
-            raise BodyMissing("the body is neither staged nor in the object store")
+            raise BodyMissing("the message's body is missing: it is neither in the database nor in the object store")
         source.inc()
         await self._accept_body(ref, data)
 
@@ -400,9 +400,9 @@ class CachedBodyReader:
 
     async def _accept_body(self, ref: BodyRef, data: bytes) -> None:
         if len(data) != ref.size:
-            self._finish_load(ref, Corrupt(f"{len(data)} octets are stored instead of {ref.size}"))
+            self._finish_load(ref, Corrupt(f"{len(data)} bytes are stored instead of {ref.size}"))
         elif await self._hash_body(data) != ref.hash:
-            self._finish_load(ref, Corrupt("the stored octets do not have the hash they were stored with"))
+            self._finish_load(ref, Corrupt("the stored body is damaged: its hash does not match"))
         else:
             self._finish_load(ref, data)
             if self._cache is not None:

@@ -352,7 +352,7 @@ class MessageOrders:
         if not uids:
             return b""
         if len(uids) > self._thread_messages_max:
-            raise LimitReached(f"more than {self._thread_messages_max} messages cannot be threaded")
+            raise LimitReached(f"cannot thread {len(uids)} messages: the limit is {self._thread_messages_max}")
         edition, forget_count = self._shared_cache.find_edition(mailbox), self._forget_count
         uids, view_uids = _make_array(uids), _make_array(view_uids)
         numbered = None if by_uid else view_uids

@@ -85,7 +85,7 @@ class MyRightsCommand(MailboxCommand):
 def _parse_identifier(cursor: ArgumentCursor) -> str:
     text = cursor.read_text("an identifier")
     if not text.removeprefix("-") or len(text.encode()) > IDENTIFIER_MAX:
-        raise ImapSyntaxError("the identifier is empty or too long")
+        raise ImapSyntaxError(f"the identifier is empty or longer than {IDENTIFIER_MAX} bytes")
     if not text.isprintable():
         raise ImapSyntaxError("the identifier contains control characters")
     return text
@@ -96,7 +96,7 @@ def _parse_rights(cursor: ArgumentCursor) -> tuple[RightsEdit, Rights]:
     edit = RightsEdit(text[0]) if text[:1] in ("+", "-") else RightsEdit.REPLACE
     letters = text.removeprefix(edit.value)
     if len(letters) > _RIGHTS_MAX:
-        raise ImapSyntaxError("too many rights")
+        raise ImapSyntaxError(f"the list of rights has more than {_RIGHTS_MAX} letters")
     try:
         return edit, rights.parse_rights(letters)
     except ValueError as error:

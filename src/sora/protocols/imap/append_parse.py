@@ -56,7 +56,7 @@ class AppendCommand:
         messages: list[AppendedText] = []
         while not (messages and cursor.at_end):
             if len(messages) == IMAP_LITERAL_COUNT_MAX:
-                raise LimitReached(f"more than {IMAP_LITERAL_COUNT_MAX} messages")
+                raise LimitReached(f"the command appends more than {IMAP_LITERAL_COUNT_MAX} messages")
             cursor.skip_space()
             messages.append(_parse_message(cursor))
         return cls(mailbox, tuple(messages), written)
@@ -124,7 +124,7 @@ def _parse_utf8_literal(cursor: ArgumentCursor, parts: list[bytes | MessageUrl])
         return False
     data, binary = cursor.read_literal8()
     if not binary:
-        raise ImapSyntaxError("UTF8 needs a literal8")
+        raise ImapSyntaxError("UTF8 must be followed by a literal8, which begins with ~")
     cursor.expect(b")")
     parts.append(data)
     return True

@@ -79,7 +79,7 @@ class IdCommand:
             return cls(None)
         pairs = cursor.read_quoted_pairs()
         if len(pairs) > _ID_FIELDS_MAX:
-            raise LimitReached(f"more than {_ID_FIELDS_MAX} fields")
+            raise LimitReached(f"ID has more than {_ID_FIELDS_MAX} fields")
         if pairs:
             # The usual form, which proxies send before each sign-in.
             return cls(
@@ -111,7 +111,7 @@ class LanguageCommand:
         ranges: list[str] = []
         while not cursor.at_end:
             if len(ranges) == limits.IMAP_LANGUAGES_MAX:
-                raise LimitReached(f"more than {limits.IMAP_LANGUAGES_MAX} languages")
+                raise LimitReached(f"LANGUAGE lists more than {limits.IMAP_LANGUAGES_MAX} languages")
             if ranges:
                 cursor.skip_space()
             ranges.append(cursor.read_text("a language").lower())
@@ -173,7 +173,7 @@ class EnableCommand:
         names = [cursor.read_keyword("a capability").decode("ascii")]
         while not cursor.at_end:
             if len(names) == limits.IMAP_LIST_ITEMS_MAX:
-                raise LimitReached(f"more than {limits.IMAP_LIST_ITEMS_MAX} capabilities")
+                raise LimitReached(f"ENABLE lists more than {limits.IMAP_LIST_ITEMS_MAX} capabilities")
             cursor.skip_space()
             names.append(cursor.read_keyword("a capability").decode("ascii"))
         return cls(tuple(names))
@@ -215,7 +215,7 @@ class CreateCommand:
             cursor.skip_space()
             for _ in cursor.iterate_list("parameters", items_max=8):
                 if cursor.read_keyword("a parameter") != b"USE" or uses:
-                    raise ImapSyntaxError("unknown or repeated parameter of CREATE")
+                    raise ImapSyntaxError("unknown or repeated parameter of CREATE: only USE is supported")
                 cursor.skip_space()
                 uses.extend(_parse_special_use(cursor) for _ in cursor.iterate_list("special uses", items_max=16))
         return cls(name, tuple(dict.fromkeys(uses)), written)
@@ -323,13 +323,13 @@ class StoreCommand:
         if cursor.peek() == b"(":
             for _ in cursor.iterate_list("modifiers", items_max=8):
                 if cursor.read_keyword("a modifier") != b"UNCHANGEDSINCE" or unchanged_since is not None:
-                    raise ImapSyntaxError("unknown or repeated STORE modifier")
+                    raise ImapSyntaxError("unknown or repeated STORE modifier: only UNCHANGEDSINCE is supported")
                 cursor.skip_space()
                 unchanged_since = cursor.read_number(MODSEQ_MAX)
             cursor.skip_space()
         item = _STORE_ITEM.match(cursor.read_keyword("FLAGS"))
         if item is None:
-            raise ImapSyntaxError("STORE changes FLAGS, +FLAGS or -FLAGS")
+            raise ImapSyntaxError("expected FLAGS, +FLAGS or -FLAGS, with or without .SILENT")
         cursor.skip_space()
         bits, keywords = cursor.read_flags()
         return cls(

@@ -204,7 +204,7 @@ def _parse_items(cursor: ArgumentCursor) -> tuple[FetchItem, ...]:
     if cursor.peek() == b"(":
         items = dict.fromkeys(_parse_item(cursor, cursor.read_item_name()) for _ in cursor.iterate_list("items"))
         if not items:
-            raise ImapSyntaxError("FETCH asks for nothing")
+            raise ImapSyntaxError("the list of FETCH items is empty")
         return tuple(items)
     name = cursor.read_item_name()
     return _MACROS[name] if name in _MACROS else (_parse_item(cursor, name),)
@@ -238,14 +238,17 @@ def _parse_body_section(cursor: ArgumentCursor, name: bytes) -> BodySection:
     if cursor.peek() != b"]":
         word = cursor.read_section_word()
         if word not in _TEXT_KINDS or (word == b"MIME" and not part):
-            raise ImapSyntaxError("unknown section of a message")
+            raise ImapSyntaxError(
+                "invalid BODY section: expected HEADER, HEADER.FIELDS, HEADER.FIELDS.NOT, TEXT or, "
+                "after a part number, MIME"
+            )
         kind = _TEXT_KINDS[word]
         words += b"." + word if part else word
         if kind in (SectionKind.HEADER_FIELDS, SectionKind.HEADER_FIELDS_NOT):
             cursor.skip_space()
             names = tuple(_parse_field_name(cursor) for _ in cursor.iterate_list("header field names"))
             if not names:
-                raise ImapSyntaxError("no header field is named")
+                raise ImapSyntaxError("the list of header field names is empty")
             words += b" (%b)" % b" ".join(map(responses.encode_astring, names))
     cursor.expect(b"]")
     partial = _parse_partial(cursor)
@@ -323,9 +326,9 @@ class FetchCommand:
         cursor.skip_space()
         items, modifiers = _parse_items_and_modifiers(cursor)
         if not by_uid and (modifiers.partial is not None or modifiers.vanished):
-            raise ImapSyntaxError("PARTIAL and VANISHED belong to UID FETCH")
+            raise ImapSyntaxError("PARTIAL and VANISHED are only allowed with UID FETCH")
         if modifiers.vanished and modifiers.changed_since is None:
-            raise ImapSyntaxError("VANISHED goes with CHANGEDSINCE")
+            raise ImapSyntaxError("VANISHED is only allowed together with CHANGEDSINCE")
         implied = by_uid and FetchAttribute.UID not in items
         if implied:
             items = (FetchAttribute.UID, *items)

@@ -152,7 +152,7 @@ def _parse_status_items(cursor: ArgumentCursor) -> tuple[StatusItem, ...]:
         dict.fromkeys(cursor.read_member(StatusItem, "a status item") for _ in cursor.iterate_list("status items"))
     )
     if not items:
-        raise ImapSyntaxError("STATUS asks for nothing")
+        raise ImapSyntaxError("the list of STATUS items is empty")
     return items
 
 

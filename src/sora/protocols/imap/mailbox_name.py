@@ -57,11 +57,13 @@ def _decode_shifts(text: str) -> str:
     after_shift = -1
     for match in _SHIFTED.finditer(text):
         if not match[2]:
-            raise MailboxNameInvalid("a shift of modified UTF-7 is not ended")
+            raise MailboxNameInvalid("invalid modified UTF-7 in the mailbox name: & without a closing -")
         parts.append(text[position : match.start()])
         if match[1]:
             if after_shift == match.start():
-                raise MailboxNameInvalid("two shifts of modified UTF-7 follow each other")
+                raise MailboxNameInvalid(
+                    "invalid modified UTF-7 in the mailbox name: two encoded runs follow each other"
+                )
             parts.append(_decode_shift(match[1]))
             after_shift = match.end()
         else:
@@ -73,15 +75,15 @@ def _decode_shifts(text: str) -> str:
 
 def _decode_shift(base64: str) -> str:
     if not _BASE64.match(base64) or len(base64) % 4 == 1:
-        raise MailboxNameInvalid("modified UTF-7 has malformed base64")
+        raise MailboxNameInvalid("invalid modified UTF-7 in the mailbox name: malformed base64")
     padded = base64.replace(",", "/") + "=" * (-len(base64) % 4)
     try:
         data = a2b_base64(padded)
         text = data.decode("utf-16-be")
     except (Error, UnicodeDecodeError):
-        raise MailboxNameInvalid("modified UTF-7 is not UTF-16") from None
+        raise MailboxNameInvalid("invalid modified UTF-7 in the mailbox name: the encoded text is not UTF-16") from None
     if b2a_base64(data, newline=False).decode("ascii") != padded:
-        raise MailboxNameInvalid("modified UTF-7 has bits left over")
+        raise MailboxNameInvalid("invalid modified UTF-7 in the mailbox name: the base64 has surplus bits")
     if any("\x20" <= character <= "\x7e" for character in text):
-        raise MailboxNameInvalid("modified UTF-7 hides printable ASCII")
+        raise MailboxNameInvalid("invalid modified UTF-7 in the mailbox name: printable ASCII must not be encoded")
     return text

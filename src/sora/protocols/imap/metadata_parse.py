@@ -61,14 +61,14 @@ class SetMetadataCommand:
                 (entry, cursor.read_literal8()[0] if cursor.peek() in (b"~", b"{") else cursor.read_nstring("a value"))
             )
         if not values:
-            raise ImapSyntaxError("no entry is named")
+            raise ImapSyntaxError("the list of entries is empty")
         return cls(mailbox, tuple(values))
 
 
 def _parse_entry(cursor: ArgumentCursor) -> str:
     text = cursor.read_text("an entry")
     if any(wildcard in text for wildcard in "*%"):
-        raise ImapSyntaxError("an entry's name has no wildcards")
+        raise ImapSyntaxError("an entry's name must not contain * or %")
     return text
 
 
@@ -78,7 +78,7 @@ def parse_entries(cursor: ArgumentCursor) -> tuple[str, ...]:
         return (_parse_entry(cursor),)
     entries = tuple(_parse_entry(cursor) for _ in cursor.iterate_list("entries", items_max=ENTRIES_MAX))
     if not entries:
-        raise ImapSyntaxError("no entry is named")
+        raise ImapSyntaxError("the list of entries is empty")
     return entries
 
 
@@ -88,14 +88,14 @@ def _parse_options(cursor: ArgumentCursor) -> dict[str, int | str]:
     while True:
         name = cursor.read_keyword("an option").decode("ascii")
         if name in options or name not in ("DEPTH", "MAXSIZE"):
-            raise ImapSyntaxError("unknown or repeated option of GETMETADATA")
+            raise ImapSyntaxError("unknown or repeated option of GETMETADATA: only DEPTH and MAXSIZE are supported")
         cursor.skip_space()
         if name == "MAXSIZE":
             options[name] = cursor.read_number(_SIZE_MAX)
         else:
             depth = cursor.read_atom("a depth").decode("ascii").lower()
             if depth not in DEPTHS:
-                raise ImapSyntaxError("DEPTH is 0, 1 or infinity")
+                raise ImapSyntaxError("DEPTH must be 0, 1 or infinity")
             options[name] = depth
         if cursor.accept(b")"):
             return options

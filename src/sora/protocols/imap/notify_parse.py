@@ -61,18 +61,18 @@ class NotifyCommand:
         if word == b"NONE":
             return cls(())
         if word != b"SET":
-            raise ImapSyntaxError("NOTIFY is followed by SET or NONE")
+            raise ImapSyntaxError("NOTIFY must be followed by SET or NONE")
         cursor.skip_space()
         status = cursor.accept(b"STATUS ")
         reading = _GroupReader(cursor)
         reading.read_group()
         while not cursor.at_end:
             if len(reading.groups) == limits.IMAP_NOTIFY_GROUPS_MAX:
-                raise LimitReached(f"more than {limits.IMAP_NOTIFY_GROUPS_MAX} groups of events")
+                raise LimitReached(f"NOTIFY has more than {limits.IMAP_NOTIFY_GROUPS_MAX} groups of events")
             cursor.skip_space()
             reading.read_group()
         if sum(group.mailboxes in _SELECTED for group in reading.groups) > 1:
-            raise ImapSyntaxError("the selected mailbox is watched in one way only")
+            raise ImapSyntaxError("only one group of events may be SELECTED or SELECTED-DELAYED")
         return cls(tuple(reading.groups), status, reading.has_unknown_event)
 
 
@@ -113,16 +113,16 @@ class _GroupReader:
         )
         self._names += len(names)
         if not names:
-            raise ImapSyntaxError("no mailbox is named")
+            raise ImapSyntaxError("the list of mailboxes is empty")
         if self._names > limits.IMAP_LIST_ITEMS_MAX:
-            raise LimitReached(f"more than {limits.IMAP_LIST_ITEMS_MAX} mailboxes")
+            raise LimitReached(f"NOTIFY lists more than {limits.IMAP_LIST_ITEMS_MAX} mailboxes")
         return names
 
     def _read_events(self, which: NotifyMailboxes) -> tuple[frozenset[NotifyEvent], tuple[FetchItem, ...]]:
         cursor = self._cursor
         if cursor.peek() != b"(":
             if cursor.read_keyword("events") != b"NONE":
-                raise ImapSyntaxError("events are in parentheses, or NONE")
+                raise ImapSyntaxError("expected a list of events in parentheses, or NONE")
             return frozenset(), ()
         events: set[NotifyEvent] = set()
         items: tuple[FetchItem, ...] = ()
@@ -136,7 +136,7 @@ class _GroupReader:
             if event is NotifyEvent.MESSAGE_NEW and cursor.accept(b" ("):
                 items = parse_item_list(cursor)
         if not events and not self.has_unknown_event:
-            raise ImapSyntaxError("no event is named")
+            raise ImapSyntaxError("the list of events is empty: use NONE for no events")
         _check_combination(which, events, items)
         return frozenset(events), items
 
@@ -144,10 +144,10 @@ class _GroupReader:
 def _check_combination(which: NotifyMailboxes, events: set[NotifyEvent], items: tuple[FetchItem, ...]) -> None:
     """Raise `ImapSyntaxError` for events that may not be combined (RFC 5465 5, 6.1)."""
     if which in _SELECTED and events - _MESSAGE_EVENTS:
-        raise ImapSyntaxError("the selected mailbox has only events of messages")
+        raise ImapSyntaxError("SELECTED and SELECTED-DELAYED allow only message events, such as MessageNew")
     if items and which not in _SELECTED:
-        raise ImapSyntaxError("items of new messages are for the selected mailbox")
+        raise ImapSyntaxError("FETCH items after MessageNew are only allowed with SELECTED or SELECTED-DELAYED")
     if (NotifyEvent.MESSAGE_NEW in events) != (NotifyEvent.MESSAGE_EXPUNGE in events):
-        raise ImapSyntaxError("MessageNew and MessageExpunge go together")
+        raise ImapSyntaxError("MessageNew and MessageExpunge must be requested together")
     if NotifyEvent.FLAG_CHANGE in events and NotifyEvent.MESSAGE_NEW not in events:
         raise ImapSyntaxError("FlagChange needs MessageNew and MessageExpunge")

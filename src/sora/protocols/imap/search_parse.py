@@ -162,7 +162,7 @@ class MultiSearchCommand:
             cursor.skip_space()
         returns = _parse_result_options(cursor)
         if returns is not None and returns.saves and any(source is not SearchSource.SELECTED for source, _ in sources):
-            raise ImapSyntaxError("SAVE is for the selected mailbox alone")
+            raise ImapSyntaxError("SAVE is only allowed if the search covers nothing but the selected mailbox")
         criteria, modseq, refusal = _parse_criteria(cursor, returns, _parse_charset(cursor))
         return cls(sources, criteria, modseq=modseq, returns=returns or RETURN_ALL, refusal=refusal)
 
@@ -178,7 +178,7 @@ class CancelUpdateCommand:
         tags = [cursor.read_string("a tag")]
         while not cursor.at_end:
             if len(tags) == limits.IMAP_LIST_ITEMS_MAX:
-                raise LimitReached(f"more than {limits.IMAP_LIST_ITEMS_MAX} tags")
+                raise LimitReached(f"CANCELUPDATE lists more than {limits.IMAP_LIST_ITEMS_MAX} tags")
             cursor.skip_space()
             tags.append(cursor.read_string("a tag"))
         return cls(tuple(tags))
@@ -194,7 +194,7 @@ _MATCH_NOTHING: Final = SearchCriteria((AndOperator(0), NotOperator()))
 
 def _parse_charset(cursor: ArgumentCursor) -> bytes:
     if cursor.one_charset and cursor.accept(b"CHARSET "):
-        raise ImapSyntaxError("UTF8=ACCEPT is enabled: no charset is named")
+        raise ImapSyntaxError("CHARSET is not allowed after ENABLE UTF8=ACCEPT")
     if not cursor.accept(b"CHARSET "):
         return b"UTF-8"
     charset = cursor.read_astring("a charset")
@@ -217,7 +217,7 @@ def _parse_criteria(
         return _MATCH_NOTHING, False, error
     scored = scored or (returns is not None and SearchReturn.RELEVANCY in returns)
     if scored and not criteria.is_fuzzy:
-        raise ImapSyntaxError("RELEVANCY belongs to FUZZY (RFC 6203 4)")
+        raise ImapSyntaxError("RELEVANCY needs a FUZZY search key (RFC 6203 4)")
     return criteria, modseq, None
 
 
@@ -255,7 +255,7 @@ def _parse_sort_key(cursor: ArgumentCursor) -> tuple[SortKey, bool]:
         name = cursor.read_keyword("a sort key")
     key = _SORT_KEYS.get(name)
     if key is None:
-        raise ImapSyntaxError("unknown sort key")
+        raise ImapSyntaxError(f"unknown sort key {name[:30].decode('ascii', 'replace')}")
     return key, backwards
 
 
@@ -268,7 +268,7 @@ def _parse_source(cursor: ArgumentCursor) -> tuple[SearchSource, tuple[str, ...]
         return source, (cursor.read_mailbox(),)
     names = tuple(cursor.read_mailbox() for _ in cursor.iterate_list("mailboxes", items_max=limits.IMAP_LIST_ITEMS_MAX))
     if not names:
-        raise ImapSyntaxError("mailboxes are named")
+        raise ImapSyntaxError("the list of mailboxes is empty")
     return source, names
 
 

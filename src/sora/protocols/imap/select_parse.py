@@ -126,7 +126,9 @@ class SelectCommand:
                     cursor.skip_space()
                     resync = _parse_qresync(cursor)
                 else:
-                    raise ImapSyntaxError("unknown or repeated parameter of SELECT")
+                    raise ImapSyntaxError(
+                        "unknown or repeated parameter of SELECT: only CONDSTORE and QRESYNC are supported"
+                    )
         is_examine = cursor.name == b"EXAMINE"
         return cls(mailbox, read_only=is_examine, condstore=condstore, resync=resync, written_name=written)
 
@@ -153,7 +155,7 @@ def _parse_qresync(cursor: ArgumentCursor) -> ResyncParameter:
 def _parse_plain_set(cursor: ArgumentCursor) -> UidSet:
     sequence_set = cursor.read_sequence_set()
     if any(STAR in pair for pair in sequence_set.ranges):
-        raise ImapSyntaxError("a set that QRESYNC takes has no *")
+        raise ImapSyntaxError("the message sets of QRESYNC must not contain *")
     return sequence_set
 
 
@@ -170,7 +172,7 @@ def _require_ascending(found: UidSet) -> list[tuple[int, int]]:
     last = 0
     for low, high in found.ranges:
         if not last < low <= high:
-            raise ImapSyntaxError("sequence match data does not ascend")
+            raise ImapSyntaxError("the sequence match data of QRESYNC must be in ascending order")
         last = high
     return list(found.ranges)
 
@@ -188,5 +190,5 @@ def _pair_runs(numbers: list[tuple[int, int]], uids: list[tuple[int, int]]) -> l
         if uid + count <= uid_end:
             right.append((uid + count, uid_end))
     if number_runs or right:
-        raise ImapSyntaxError("sequence match data has not as many numbers as UIDs")
+        raise ImapSyntaxError("the sequence match data of QRESYNC must have as many message numbers as UIDs")
     return runs

@@ -51,7 +51,7 @@ def read_arguments(command: type[T], values: Mapping[str, Any]) -> T:
     specifications = _find_arguments(cast("Any", command))
     unknown = [name[:100] for name in values if name not in specifications]
     if unknown:
-        raise invalid_arguments(f"there is no argument {unknown[0]}", unknown[:20])
+        raise invalid_arguments(f"unknown argument {unknown[0]}", unknown[:20])
     attributes = {}
     for name, (attribute, read, is_required, null) in specifications.items():
         value = values.get(name)
@@ -110,7 +110,7 @@ def read_names(value: Any) -> tuple[str, ...]:
 def read_boolean(value: Any) -> bool:
     """Read true or false."""
     if not isinstance(value, bool):
-        raise ValueError("is neither true nor false")
+        raise ValueError("must be true or false")
     return value
 
 
@@ -127,7 +127,7 @@ def read_unsigned(value: Any) -> int:
     """Read an UnsignedInt."""
     number = read_integer(value)
     if number < 0:
-        raise ValueError("is negative")
+        raise ValueError("must not be negative")
     return number
 
 
@@ -159,7 +159,7 @@ def read_patches(value: Any) -> dict[str, dict[str, Any]]:
     # Each path is compared with all its beginnings.
     sizes = (min(path.count("/") + 1, JMAP_JSON_DEPTH_MAX) ** 2 for patch in value.values() for path in patch)
     if any(size > JMAP_PATCH_SIZE_MAX for size in accumulate(sizes)):
-        raise ValueError("the patches have too many paths")
+        raise ValueError("has patches with too many or too deep paths: split the call")
     _check_object_sizes(value)
     return dict(value)
 

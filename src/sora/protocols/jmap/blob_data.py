@@ -34,7 +34,9 @@ class BlobPart:
         """Return the range of the other blob. Raises `SetError` if the blob is too short."""
         end = len(data) if self.length is None else self.offset + self.length
         if max(self.offset, end) > len(data):
-            raise invalid_properties(f"the blob has only {len(data)} octets", "data")
+            raise invalid_properties(
+                f"offset and length reach beyond the end of the blob, which has {len(data)} bytes", "data"
+            )
         return data[self.offset : end]
 
 
@@ -42,12 +44,12 @@ def read_new_blob(value: Mapping[str, Any]) -> tuple[list[BlobPart], str]:
     """Return the parts and the media type of an UploadObject. Raises `SetError`."""
     unknown = sorted(value.keys() - {"data", "type"})
     if unknown:
-        raise invalid_properties(f"there is no property {unknown[0][:100]}", *unknown[:20])
+        raise invalid_properties(f"unknown property {unknown[0][:100]}", *unknown[:20])
     parts, media_type = value.get("data"), value.get("type")
     if not isinstance(media_type, str | None):
         raise invalid_properties("type is not a string", "type")
     if not isinstance(parts, list) or len(parts) > SOURCES_MAX:
-        raise invalid_properties(f"data is not a list of up to {SOURCES_MAX} parts", "data")
+        raise invalid_properties(f"data must be a list of at most {SOURCES_MAX} parts", "data")
     try:
         return list(map(_read_part, parts)), media_type or ""
     except ValueError as error:
@@ -59,7 +61,9 @@ def _read_part(value: Any) -> BlobPart:
     if not members.keys() <= {"data:asText", "data:asBase64", "blobId", "offset", "length"}:
         raise ValueError("a part has an unknown property")
     if len(members.keys() - {"offset", "length"}) != 1 or (len(members) > 1 and "blobId" not in members):
-        raise ValueError("a part has either data:asText, data:asBase64 or blobId")
+        raise ValueError(
+            "a part must have exactly one of data:asText, data:asBase64 and blobId; offset and length need blobId"
+        )
     if "blobId" in members:
         length = members.get("length")
         return BlobPart(
@@ -80,7 +84,7 @@ def check_blob_properties(properties: Sequence[str]) -> None:
     valid_names = {*_DATA, "id", "size", *(_DIGEST + name for name in DIGESTS)}
     for name in properties:
         if name not in valid_names:
-            raise invalid_arguments(f"there is no property {name[:100]}", ["properties"])
+            raise invalid_arguments(f"unknown property {name[:100]}", ["properties"])
 
 
 def show_blob(data: bytes, properties: Sequence[str], offset: int, length: int | None) -> dict[str, Any]:

@@ -190,7 +190,7 @@ def check_card(card: Mapping[str, Any]) -> None:
     if wrong:
         raise invalid_properties(f"{wrong[0]} does not have the form that RFC 9553 gives it", *wrong[:20])
     if "members" in card and card.get("kind") != "group":
-        raise invalid_properties("only a card of the kind group has members", "members", "kind")
+        raise invalid_properties("members is only allowed in a card of the kind group", "members", "kind")
 
 
 def check_days(card: Mapping[str, Any]) -> None:
@@ -211,12 +211,12 @@ def _check_extent(card: Mapping[str, Any]) -> None:
     for _ in range(CONTACT_DEPTH_MAX):
         count += len(level)
         if count > JMAP_OBJECT_VALUES_MAX:
-            raise SetError("tooLarge", f"a card has at most {JMAP_OBJECT_VALUES_MAX} values")
+            raise SetError("tooLarge", f"the card has more than {JMAP_OBJECT_VALUES_MAX} values")
         containers = (value for value in level if isinstance(value, dict | list))
         level = [member for value in containers for member in (value.values() if isinstance(value, dict) else value)]
         if not level:
             return
-    raise SetError("tooLarge", f"a card has at most {CONTACT_DEPTH_MAX} levels")
+    raise SetError("tooLarge", f"the card is nested more than {CONTACT_DEPTH_MAX} levels deep")
 
 
 def find_image_type(data: bytes) -> str | None:

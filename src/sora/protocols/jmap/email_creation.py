@@ -90,11 +90,13 @@ def read_new_email(description: bytes) -> NewEmail:
     value = json.loads(description)
     header, fields = _read_header({name: member for name, member in value.items() if name not in METADATA | _BODY})
     if any(field.startswith(b"content-") for field in fields):
-        raise invalid_properties("Content-* fields belong to the parts", "headers")
+        raise invalid_properties("Content-* header fields must be set on a body part, not on the Email", "headers")
     reader = _PartReader(value.get("bodyValues"))
     root = reader.read_structure(value)
     for field in sorted(fields & root.fields):
-        raise invalid_properties(f"the Email and its body both have the field {field.decode()}", "bodyStructure")
+        raise invalid_properties(
+            f"the header field {field.decode()} is set both on the Email and on its top body part", "bodyStructure"
+        )
     return NewEmail(header, fields | root.fields, root, reader.blob_uses, reader.text_size, _find_author_domain(header))
 
 
@@ -124,7 +126,7 @@ def _read_header(values: Mapping[str, Any]) -> tuple[bytes, frozenset[bytes]]:
                 raise ValueError("has several values, but the field may appear only once")
             fields = b"".join([_WRITERS[property.form](written, each) for each in field_values])
             if compose.has_long_line(fields):
-                raise ValueError(f"has a line of more than {compose.LINE_MAX} octets that cannot be folded")
+                raise ValueError(f"has a line of more than {compose.LINE_MAX} bytes that cannot be folded")
         except ValueError as error:
             raise invalid_properties(f"{name[:200]} {error}", name[:200]) from None
         if fields:
@@ -144,7 +146,7 @@ _FIELD_NAMES: Final = {
 
 def _write_raw(name: str, value: Any) -> bytes:
     if _UNFOLDED.search(read_string(value)):
-        raise ValueError("has a line break that is not a fold")
+        raise ValueError("has a line break that is not followed by a space or a tab")
     field = f"{name}:{value}".encode("utf-8", "replace")
     return b"".join([piece + b"\r\n" for line in field.split(b"\r\n") for piece in _fold_long_line(line)])
 
@@ -191,7 +193,7 @@ def _write_groups(name: str, value: Any) -> bytes:
     # Readers stop at these limits, and the recipients behind them would get nothing.
     entries = sum(len(addresses) + (0 if group is None else 2) for group, addresses in groups)
     if entries > ADDRESSES_MAX or len(field) > ADDRESS_LIST_MAX:
-        raise ValueError(f"has more than {ADDRESSES_MAX} addresses or {ADDRESS_LIST_MAX} octets")
+        raise ValueError(f"has more than {ADDRESSES_MAX} addresses or {ADDRESS_LIST_MAX} bytes")
     return field
 
 
@@ -245,7 +247,9 @@ class _PartReader:
         short = [name for name in ("textBody", "htmlBody", "attachments") if value.get(name)]
         if value.get("bodyStructure") is not None:
             if short:
-                raise invalid_properties("bodyStructure stands for all parts", "bodyStructure", *short)
+                raise invalid_properties(
+                    "bodyStructure cannot be combined with textBody, htmlBody or attachments", "bodyStructure", *short
+                )
             return self._read_part(value["bodyStructure"], "bodyStructure", 1)
         texts = [
             self._read_text(value[name], name, type)
@@ -296,24 +300,32 @@ class _PartReader:
         members = {key: member for key, member in self._check_object(value, name).items() if member is not None}
         self._count += 1
         if depth > MIME_DEPTH_MAX or self._count > MIME_PARTS_MAX:
-            raise SetError("tooLarge", "the message has too many parts")
+            raise SetError(
+                "tooLarge",
+                f"the message has more than {MIME_PARTS_MAX} parts, or more than {MIME_DEPTH_MAX} levels of them",
+            )
         try:
             type, parameters = _take_content_type(members, "multipart/mixed" if "subParts" in members else usual_type)
             header, fields = _read_header({key: member for key, member in members.items() if key not in _PART})
             if b"content-transfer-encoding" in fields:
-                raise ValueError("has Content-Transfer-Encoding, which the server chooses")
+                raise ValueError("must not set Content-Transfer-Encoding, which the server chooses")
             part = NewPart(type, header + _write_own_fields(members, fields), fields, parameters)
         except ValueError as error:
             raise invalid_properties(f"{name} {error}", name) from None
         if type.startswith("multipart/"):
             inner = members.get("subParts")
             if not isinstance(inner, list) or not inner or members.keys() & {"partId", "blobId"}:
-                raise invalid_properties(f"{name} has a multipart without subParts", name)
+                raise invalid_properties(
+                    f"{name} has an invalid multipart: it needs subParts, and must not have partId or blobId", name
+                )
             usual_type = "message/rfc822" if type == "multipart/digest" else "text/plain"
             children = tuple(self._read_part(member, name, depth + 1, usual_type) for member in inner)
             return attrs.evolve(part, children=children)
         if ("partId" in members) is ("blobId" in members) or "subParts" in members:
-            raise invalid_properties(f"{name} has a part with neither or both of partId and blobId", name)
+            raise invalid_properties(
+                f"{name} has an invalid part: it needs exactly one of partId and blobId, and must not have subParts",
+                name,
+            )
         if "partId" in members:
             text = self._find_text(members, name)
             self.text_size += len(text)
@@ -328,9 +340,13 @@ class _PartReader:
     def _find_text(self, part: Mapping[str, Any], name: str) -> str:
         value = self._values.get(part["partId"]) if isinstance(part["partId"], str) else None
         if not isinstance(value, dict) or not isinstance(value.get("value"), str):
-            raise invalid_properties(f"bodyValues lacks a part of {name}", "bodyValues")
+            raise invalid_properties(f"bodyValues has no value for a partId of {name}", "bodyValues")
         if value.get("isTruncated") or value.get("isEncodingProblem") or "charset" in part:
-            raise invalid_properties("a text to be written is whole, and has no charset", "bodyValues")
+            raise invalid_properties(
+                "a part with a partId must not have a charset, "
+                "and its value must not set isTruncated or isEncodingProblem",
+                "bodyValues",
+            )
         return str(value["value"])
 
 
@@ -359,7 +375,7 @@ def _take_content_type(part: dict[str, Any], usual_type: str) -> tuple[str, dict
     parameters.pop("boundary", None)
     if "charset" in part:
         if not _CHARSET.match(charset := read_string(part["charset"])):
-            raise ValueError("has a charset that is not the name of one")
+            raise ValueError("has an invalid charset name")
         parameters["charset"] = charset
     if "disposition" not in part and (file := _read_file_name(part)):
         parameters["name"] = file

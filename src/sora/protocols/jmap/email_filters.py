@@ -103,7 +103,7 @@ def _read_text(field: SearchField) -> Callable[[Any], ContainsText]:
 def _read_header(value: Any) -> ContainsText:
     name, *texts = read_strings(value) or ("",)
     if not _HEADER_NAME.match(name) or len(texts) > 1:
-        raise ValueError("is not the name of a header field and a text")
+        raise ValueError("must be a list of a header field's name and, optionally, a text to find")
     return ContainsText(
         SearchCriteria(
             (HeaderCriterion(name.lower(), squeeze_spaces(fold_text(check_text_length(texts[0] if texts else "")))),)

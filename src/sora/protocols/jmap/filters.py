@@ -118,7 +118,9 @@ def _read_operator(value: dict[str, Any]) -> FilterOperator:
     except ValueError:
         raise invalid_arguments("the operator of a filter is not AND, OR or NOT", ["filter"]) from None
     if not isinstance(value.get("conditions"), list) or len(value) != 2:
-        raise invalid_arguments("an operator of a filter has a list of conditions and nothing else", ["filter"])
+        raise invalid_arguments(
+            "a filter with an operator must have a list of conditions, and no other property", ["filter"]
+        )
     return operator
 
 
@@ -126,7 +128,7 @@ def _read_condition(name: str, value: Any, read_condition: ConditionReader) -> A
     try:
         return read_condition(name, value)
     except KeyError:
-        raise MethodError("unsupportedFilter", f"there is no condition {name[:100]}") from None
+        raise MethodError("unsupportedFilter", f"unknown filter condition {name[:100]}") from None
     except ValueError as error:
         raise invalid_arguments(f"filter/{name[:100]}: {error}", ["filter"]) from None
 
@@ -157,21 +159,21 @@ def parse_sort(
     comparators = []
     for comparator in value:
         if not isinstance(comparator, dict) or not isinstance(comparator.get("property"), str):
-            raise invalid_arguments("a comparator has no property", ["sort"])
+            raise invalid_arguments('each comparator in sort must be an object with the string "property"', ["sort"])
         name, is_ascending, collation = (
             comparator["property"],
             comparator.get("isAscending"),
             comparator.get("collation"),
         )
         if not isinstance(is_ascending, bool | None):
-            raise invalid_arguments("isAscending is neither true nor false", ["sort"])
+            raise invalid_arguments("isAscending must be true or false", ["sort"])
         if name not in properties and name not in keyword_properties:
-            raise MethodError("unsupportedSort", f"nothing can be sorted by {name[:100]}")
+            raise MethodError("unsupportedSort", f"sorting by {name[:100]} is not supported")
         if collation is not None and not (isinstance(collation, str) and collation in COLLATIONS):
-            raise MethodError("unsupportedSort", f"there is no collation {str(collation)[:100]}")
+            raise MethodError("unsupportedSort", f"unknown collation {str(collation)[:100]}")
         keyword = comparator.get("keyword")
         if name in keyword_properties and not isinstance(keyword, str):
-            raise invalid_arguments(f"{name} needs a keyword", ["sort"])
+            raise invalid_arguments(f"sorting by {name} needs a keyword", ["sort"])
         comparators.append(
             SortComparator(
                 name,

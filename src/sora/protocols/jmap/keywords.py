@@ -29,7 +29,7 @@ def read_keywords(value: Any) -> frozenset[str]:
     Webmails write false where the RFC has no member.
     """
     if not isinstance(value, dict) or not all(isinstance(member, bool | None) for member in value.values()):
-        raise ValueError("is not a map from keywords to true")
+        raise ValueError("must be an object with keywords as keys and true as each value")
     keywords = frozenset(read_keyword(name) for name, is_set in value.items() if is_set)
     if keywords & _FORBIDDEN:
         raise ValueError(f"{', '.join(sorted(keywords & _FORBIDDEN))} cannot be set")

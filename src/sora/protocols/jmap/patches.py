@@ -11,11 +11,11 @@ def apply_patch(value: Mapping[str, Any], patch: Mapping[str, Any]) -> dict[str,
     """Return an object after a patch; the object itself stays as it is. Raises `SetError`."""
     for key in patch:
         if key.count("/") > JMAP_JSON_DEPTH_MAX:
-            raise _invalid_patch(f"{key[:100]} is deeper than any object")
+            raise _invalid_patch(f"the path {key[:100]} has more than {JMAP_JSON_DEPTH_MAX} levels")
     paths = {split_path(key): new for key, new in patch.items()}
     for path in paths:
         if any(path[:length] in paths for length in range(1, len(path))):
-            raise _invalid_patch(f"{'/'.join(path)} is changed together with a part that contains it")
+            raise _invalid_patch(f"the patch changes both {'/'.join(path)} and an object that contains it")
     patched = dict(value)
     copied: dict[tuple[str, ...], dict[str, Any]] = {(): patched}
     for path, new in paths.items():
@@ -25,7 +25,10 @@ def apply_patch(value: Mapping[str, Any], patch: Mapping[str, Any]) -> dict[str,
             if inner is None:
                 child = parent.get(path[depth - 1])
                 if not isinstance(child, dict):
-                    raise _invalid_patch(f"there is no object {'/'.join(path[:depth])}")
+                    raise _invalid_patch(
+                        f"the patch changes a member of {'/'.join(path[:depth])}, "
+                        "which does not exist or is not an object"
+                    )
                 inner = copied[path[:depth]] = parent[path[depth - 1]] = dict(child)
             parent = inner
         if new is None and len(path) > 1:

@@ -62,7 +62,9 @@ class ReferenceResolver:
     def _spend(self, size: int) -> None:
         self._size_left -= size
         if self._size_left < 0:
-            raise MethodError("requestTooLarge", "the request refers to too many results")
+            raise MethodError(
+                "requestTooLarge", "the results that the request refers to are too large together: split the request"
+            )
 
 
 def _is_reference(value: Any) -> bool:
@@ -77,7 +79,7 @@ def evaluate_path(value: Any, path: str, count_values: Callable[[int], None] = l
     if path and not path.startswith("/"):
         raise _invalid_reference("the path does not begin with a slash")
     if path.count("/") > 2 * JMAP_JSON_DEPTH_MAX:
-        raise _invalid_reference("the path is deeper than any result")
+        raise _invalid_reference(f"the path of the result reference has more than {2 * JMAP_JSON_DEPTH_MAX} levels")
     tokens = [token.replace("~1", "/").replace("~0", "~") for token in path.split("/")[1:]]
     values = [value]
     is_list = False
@@ -107,7 +109,9 @@ def _member(value: Any, token: str) -> Any:
         return value[token]
     if isinstance(value, list) and _INDEX.match(token) and int(token) < len(value):
         return value[int(token)]
-    raise _invalid_reference(f"the path leads nowhere at {token[:100]!r}")
+    raise _invalid_reference(
+        f"the path of the result reference does not match the result: {token[:100]!r} is not found"
+    )
 
 
 def _invalid_reference(description: str) -> MethodError:

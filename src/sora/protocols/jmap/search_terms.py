@@ -56,7 +56,7 @@ class TypedTerm:
 def check_text_length(text: str) -> str:
     """Return the text of a condition. Raises `ValueError` if it is too long."""
     if len(text.encode("utf-8", "replace")) > IMAP_SEARCH_TEXT_MAX:
-        raise ValueError(f"has more than {IMAP_SEARCH_TEXT_MAX} octets")
+        raise ValueError(f"has more than {IMAP_SEARCH_TEXT_MAX} bytes")
     return text
 
 

@@ -111,4 +111,4 @@ class PushDestinations:
             return None
         if self.allowed_hosts:
             return "names a host that this server does not send to"
-        return None if port == HTTPS else f"has another port than {HTTPS}"
+        return None if port == HTTPS else f"must use port {HTTPS}"

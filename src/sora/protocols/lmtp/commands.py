@@ -116,10 +116,10 @@ def _parse_uncached(line: bytes) -> Command:
     if verb == "XCLIENT":
         return Xclient(rest)
     if verb in ("HELO", "EHLO"):
-        raise LmtpCommandRefused(500, "5.5.1", "this is LMTP, say LHLO")
+        raise LmtpCommandRefused(500, "5.5.1", "this is an LMTP server: use LHLO instead of HELO or EHLO")
     if verb in ("DATA", "RSET", "QUIT", "STARTTLS"):
         if rest.strip():
-            raise LmtpCommandRefused(501, "5.5.4", f"{verb} has no parameters")
+            raise LmtpCommandRefused(501, "5.5.4", f"{verb} takes no parameters")
         return PlainCommand(verb)
     if verb in ("NOOP", "VRFY", "HELP"):
         return PlainCommand(verb)
@@ -164,7 +164,7 @@ def _parse_parameters(text: str) -> dict[str, str | None]:
             continue
         match = _PARAMETER.match(word)
         if match is None or match[1].upper() in parameters:
-            raise LmtpCommandRefused(501, "5.5.4", "malformed parameters")
+            raise LmtpCommandRefused(501, "5.5.4", "malformed or repeated parameter")
         parameters[match[1].upper()] = match[2]
     return parameters
 
@@ -178,10 +178,10 @@ def _parse_mail(rest: str) -> Mail:
     try:
         body = BodyType((parameters.pop("BODY", "7BIT") or "").upper())
     except ValueError:
-        raise LmtpCommandRefused(501, "5.5.4", "BODY is 7BIT, 8BITMIME or BINARYMIME") from None
+        raise LmtpCommandRefused(501, "5.5.4", "BODY must be 7BIT, 8BITMIME or BINARYMIME") from None
     utf8 = "SMTPUTF8" in parameters
     if parameters.pop("SMTPUTF8", None) is not None:
-        raise LmtpCommandRefused(501, "5.5.4", "SMTPUTF8 has no value")
+        raise LmtpCommandRefused(501, "5.5.4", "SMTPUTF8 takes no value")
     notify = _take_dsn_parameters(parameters, SENDER_REPORT_PARAMETERS)
     if parameters:
         raise LmtpCommandRefused(555, "5.5.4", "unknown MAIL parameter")
@@ -195,7 +195,7 @@ def _parse_rcpt(rest: str) -> Rcpt:
     if parameters:
         raise LmtpCommandRefused(555, "5.5.4", "unknown RCPT parameter")
     if not address:
-        raise LmtpCommandRefused(553, "5.1.3", "a recipient has an address")
+        raise LmtpCommandRefused(553, "5.1.3", "the recipient address is empty")
     return Rcpt(address, notify)
 
 
@@ -252,7 +252,7 @@ CLOSE_CODES: Final = {
 }
 """Codes by the names of `net.connection_limits.CloseReason`; all others have 421 4.3.2."""
 _CLOSE_TEXTS: Final = {
-    "STRANGER": "you may not deliver here",
+    "STRANGER": "your IP address is not allowed to deliver mail here",
     "STOPPING": "shutting down",
     "BROKEN": "internal error",
 }

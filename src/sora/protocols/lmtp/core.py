@@ -43,13 +43,13 @@ EXTENSIONS: Final = ("8BITMIME", "SMTPUTF8", "CHUNKING", "BINARYMIME")
 """The extensions that can be switched off."""
 _OK: Final = b"250 2.0.0 OK\r\n"
 _BAD_SEQUENCE: Final = reply(503, "5.5.1", "bad sequence of commands")
-_NOT_OFFERED: Final = reply(555, "5.5.4", "that is not offered")
+_NOT_OFFERED: Final = reply(555, "5.5.4", "this command or parameter needs an extension that is disabled")
 _TOO_MANY: Final = reply(452, "4.5.3", "too many recipients")
-_VRFY: Final = reply(252, "2.5.0", "send some mail, I will do my best")
+_VRFY: Final = reply(252, "2.5.0", "cannot verify the address; try RCPT TO")
 _HELP: Final = reply(214, "2.0.0", "LHLO MAIL RCPT DATA BDAT RSET NOOP VRFY HELP QUIT")
 _NO_TLS: Final = reply(502, "5.5.1", "STARTTLS is not offered")
 _TLS_READY: Final = reply(220, "2.0.0", "begin TLS now")
-_NO_XCLIENT: Final = reply(550, "5.7.1", "only proxies may say that")
+_NO_XCLIENT: Final = reply(550, "5.7.1", "XCLIENT is only allowed from trusted proxies")
 _GO_AHEAD: Final = b"354 end with <CRLF>.<CRLF>\r\n"
 
 

@@ -148,15 +148,21 @@ class ManageSieveFramer:
 
     def _begin_literal(self, size: int, *, asks: bool, events: list[Event]) -> bool:
         if size > self._drain_max:
-            self._lose_stream(events, f"a string has at most {self.literal_max} octets")
+            self._lose_stream(events, f"the command's strings exceed the limit of {self.literal_max} bytes")
             return False
         if size > self.literal_max or self._held + size > self.literal_max + limits.MANAGESIEVE_NAMES_MAX:
             if asks:
                 # The client waits, so that the literal will not be sent.
                 self._reset_command()
-                events.append(ManageSieveFault(f"a string has at most {self.literal_max} octets", "QUOTA/MAXSIZE"))
+                events.append(
+                    ManageSieveFault(
+                        f"the command's strings exceed the limit of {self.literal_max} bytes", "QUOTA/MAXSIZE"
+                    )
+                )
                 return True
-            self._fault = ManageSieveFault(f"a string has at most {self.literal_max} octets", "QUOTA/MAXSIZE")
+            self._fault = ManageSieveFault(
+                f"the command's strings exceed the limit of {self.literal_max} bytes", "QUOTA/MAXSIZE"
+            )
             self._strings.append(b"")
         else:
             self._literal = bytearray()
@@ -196,7 +202,9 @@ class ManageSieveFramer:
             while at < len(piece):
                 match = _TOKEN.match(piece, at)
                 if match is None or not (spaced or match["space"]):
-                    return ManageSieveFault("this is no command")
+                    return ManageSieveFault(
+                        "syntax error: expected a command, followed by quoted strings, literals or numbers"
+                    )
                 at = match.end()
                 spaced = match["space"] is not None
                 if match["atom"] is not None:
@@ -215,10 +223,10 @@ def _make_event(found: list[str | bytes | int]) -> Event:
     if isinstance(name, bytes) and not arguments:
         return ManageSieveStringLine(name)
     if not isinstance(name, str):
-        return ManageSieveFault("a line begins with a command")
+        return ManageSieveFault("the line must begin with a command")
     valid_arguments = [argument for argument in arguments if not isinstance(argument, str)]
     if len(valid_arguments) != len(arguments):
-        return ManageSieveFault(f"the arguments of {name} are strings and numbers")
+        return ManageSieveFault(f"the arguments of {name} must be quoted strings, literals or numbers")
     return ManageSieveCommand(name, tuple(valid_arguments))
 
 

@@ -108,9 +108,9 @@ def _parse_line(line: bytes) -> Event:
         )
     if command not in (b"AUTH", b"CONT", b"CANCEL"):
         # Later versions have further commands, which an older server must ignore.
-        return AuthNotice() if re.match(rb"[A-Z-]+\Z", command) else AuthStreamLost("a line is no command")
+        return AuthNotice() if re.match(rb"[A-Z-]+\Z", command) else AuthStreamLost("a line is not a valid command")
     if not fields or _ID.match(fields[0]) is None:
-        return AuthStreamLost("a request has no number")
+        return AuthStreamLost("a request has no valid id")
     id = int(fields[0])
     if command == b"CANCEL":
         return AuthCancel(id)

@@ -71,12 +71,12 @@ class SocketmapFramer:
             return None
         size = int(head[1])
         if size > self._request_max:
-            return self._lose_stream(f"a request has at most {self._request_max} octets")
+            return self._lose_stream(f"the request has {size} bytes, but the limit is {self._request_max}")
         end = head.end() + size
         if len(buffer) <= end:
             return None
         if buffer[end] != ord(","):
-            return self._lose_stream("a netstring ends with a comma")
+            return self._lose_stream("the netstring does not end with a comma")
         request = bytes(buffer[head.end() : end])
         del buffer[: end + 1]
         return _parse_lookup(request)
@@ -91,8 +91,12 @@ def _parse_lookup(request: bytes) -> SocketmapLookup | SocketmapFault:
     try:
         name, blank, key = request.decode("utf-8").partition(" ")
     except UnicodeDecodeError:
-        return SocketmapFault("a request is UTF-8")
-    return SocketmapLookup(name, key) if blank else SocketmapFault("a request is the name of a map, a blank and a key")
+        return SocketmapFault("the request is not valid UTF-8")
+    return (
+        SocketmapLookup(name, key)
+        if blank
+        else SocketmapFault("invalid request: expected the name of a map, a space and a key")
+    )
 
 
 def _encode_netstring(text: str) -> bytes:

@@ -74,12 +74,12 @@ class SaslExchange:
     def provide_keys(self, keys: ScramKeys) -> SaslChallenge:
         """Continue after a `SaslLookup` with the stored keys."""
         if self._is_over or not isinstance(self._mechanism, ScramMechanism):
-            raise SaslError("the exchange is over")
+            raise SaslError("the SASL exchange has already ended")
         return self._mechanism.provide_keys(keys)
 
     def _advance(self, message: bytes | None) -> Step:
         if self._is_over:
-            raise SaslError("the exchange is over")
+            raise SaslError("the SASL exchange has already ended")
         self._is_over = True
         step = self._mechanism.handle_message(message)
         self._is_over = not isinstance(step, SaslChallenge | SaslLookup)

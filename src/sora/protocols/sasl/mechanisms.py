@@ -33,10 +33,10 @@ def plain(message: bytes) -> PasswordEvidence:
     """Parse a PLAIN message. Raises `SaslError`."""
     parts = message.split(b"\0", 3)
     if len(parts) != 3:
-        raise SaslError("a PLAIN message has two NULs")
+        raise SaslError("the PLAIN message is malformed: expected three fields, separated by NUL")
     authorization, authentication, password = parts
     if not authentication:
-        raise SaslError("the name is empty")
+        raise SaslError("the user name is empty")
     return PasswordEvidence(
         authorization=decode_name(authorization, "authorization name"),
         authentication=decode_name(authentication, "name"),
@@ -57,7 +57,7 @@ class LoginMechanism:
         if self._name is None:
             self._name = decode_name(message, "name")
             if not self._name:
-                raise SaslError("the name is empty")
+                raise SaslError("the user name is empty")
             return SaslChallenge(b"Password:")
         return PasswordEvidence(authentication=self._name, password=check_password(message))
 

@@ -45,7 +45,7 @@ def parse_keys(text: str) -> ScramKeys:
     iterations, salt, stored_key, server_key = (text.partition("}")[2] or text).split(",")
     decoded = [base64.b64decode(piece, validate=True) for piece in (salt, stored_key, server_key)]
     if not 1 <= int(iterations) <= ITERATIONS_MAX or any(len(piece) != 32 for piece in decoded[1:]):
-        raise ValueError("these are no keys of SCRAM-SHA-256")
+        raise ValueError("the SCRAM-SHA-256 keys are malformed")
     return ScramKeys(decoded[0], int(iterations), decoded[1], decoded[2])
 
 
@@ -124,15 +124,15 @@ class ScramMechanism:
     def _handle_first(self, message: bytes) -> Step:
         head = _GS2_HEADER.match(message)
         if head is None:
-            raise SaslError("the first message is malformed")
+            raise SaslError("the first SCRAM message is malformed")
         self._check_binding(bound=head[3], says_unbound=head[2] is not None)
         bare = _CLIENT_FIRST.match(message, head.end())
         if bare is None or message[head.end() : head.end() + 2] == b"m=" or len(bare[2]) > NONCE_MAX:
-            raise SaslError("the first message is malformed")
+            raise SaslError("the first SCRAM message is malformed")
         self._header, self._client_first = message[: head.end()], message[head.end() :]
         self._names = _parse_saslname(head[4] or b""), _parse_saslname(bare[1])
         if not self._names[1]:
-            raise SaslError("the name is empty")
+            raise SaslError("the user name is empty")
         self._nonce = bare[2] + secrets.token_urlsafe(24).encode()
         return SaslLookup(self._names[1])
 
@@ -146,7 +146,9 @@ class ScramMechanism:
         elif self._needs_binding:
             raise SaslError("SCRAM-SHA-256-PLUS needs a channel binding")
         elif says_unbound and self._bindings:
-            raise SaslError("channel binding was offered, but the offer did not reach you")
+            raise SaslError(
+                "the client says that the server lacks channel binding, but it is offered: use SCRAM-SHA-256-PLUS"
+            )
 
     def provide_keys(self, keys: ScramKeys) -> SaslChallenge:
         """Continue with the keys of the name; for an unknown name, with invented ones."""
@@ -157,15 +159,15 @@ class ScramMechanism:
     def _handle_final(self, message: bytes) -> Step:
         match, keys = _CLIENT_FINAL.match(message), self._keys
         if match is None or keys is None:
-            raise SaslError("the final message is malformed")
+            raise SaslError("the final SCRAM message is malformed")
         try:
             binding, proof = base64.b64decode(match[2], validate=True), base64.b64decode(match[4], validate=True)
         except binascii.Error:
-            raise SaslError("the final message is malformed") from None
+            raise SaslError("the final SCRAM message is malformed") from None
         if binding != self._header + self._binding_data:
             raise SaslError("the channel binding does not match")
         if not hmac.compare_digest(match[3], self._nonce) or len(proof) != 32:
-            raise SaslError("the final message does not match the first")
+            raise SaslError("the final SCRAM message has a wrong nonce, or a proof of the wrong length")
         signed = b",".join((self._client_first, self._server_first, match[1]))
         if not _is_proof(proof, signed, keys.stored_key):
             raise WrongProof(proof, signed)

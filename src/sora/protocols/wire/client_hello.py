@@ -59,7 +59,7 @@ def parse(data: bytes) -> ClientHello | None:
         message = _join_records(data)
         return None if message is None else _parse_message(_OctetReader(message))
     except (IndexError, struct.error):
-        raise ValueError("no ClientHello") from None
+        raise ValueError("the data is not a TLS ClientHello") from None
 
 
 def _join_records(data: bytes) -> bytes | None:
@@ -69,22 +69,22 @@ def _join_records(data: bytes) -> bytes | None:
     message, position = b"", 0
     while len(message) < 4 or len(message) < 4 + int.from_bytes(message[1:4], "big"):
         if position < len(data) and data[position] != _HANDSHAKE:
-            raise ValueError("no ClientHello")
+            raise ValueError("the data is not a TLS ClientHello")
         if message and message[0] != _CLIENT_HELLO:
-            raise ValueError("no ClientHello")
+            raise ValueError("the data is not a TLS ClientHello")
         if position + 5 > len(data):
             _check_length(data)
             return None
         size = int.from_bytes(data[position + 3 : position + 5], "big")
         if not size:
-            raise ValueError("an empty record")
+            raise ValueError("a TLS record is empty")
         if position + 5 + size > len(data):
             _check_length(data)
             return None
         message += data[position + 5 : position + 5 + size]
         position += 5 + size
     if message[0] != _CLIENT_HELLO:
-        raise ValueError("no ClientHello")
+        raise ValueError("the data is not a TLS ClientHello")
     return message[4 : 4 + int.from_bytes(message[1:4], "big")]
 
 

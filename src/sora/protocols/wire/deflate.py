@@ -104,7 +104,7 @@ class InflateUnpacker:
         try:
             piece = self._stream.decompress(compressed, limits.INFLATE_PIECE_MAX)
         except zlib.error:
-            raise InflateFailed("this is no compressed stream") from None
+            raise InflateFailed("the data is not a valid DEFLATE stream") from None
         unconsumed = self._stream.unused_data or self._stream.unconsumed_tail
         self._last = (self._last + compressed[: len(compressed) - len(unconsumed)])[-len(_FLUSHED) :]
         self._at = end - len(unconsumed)
@@ -113,5 +113,5 @@ class InflateUnpacker:
         self._more = len(piece) == limits.INFLATE_PIECE_MAX and not self._stream.eof
         self._budget -= len(piece)
         if self._budget < 0:
-            raise InflateFailed("the compressed stream expands to too much")
+            raise InflateFailed("the compressed data is too large when it is decompressed")
         return piece

@@ -112,23 +112,25 @@ class HttpRequestReader:
         end = self._held.find(b"\r\n\r\n", self._at + self._scanned, self._at + HEAD_MAX + 4)
         self._scanned = max(len(self._held) - self._at - 3, 0) if end < 0 else 0
         if end < 0 and len(self._held) - self._at > HEAD_MAX:
-            return self._refuse(events, 431, "the fields are too large")
+            return self._refuse(events, 431, f"the request's header is larger than {HEAD_MAX} bytes")
         if end < 0:
             return False
         line, *rest = self._held[self._at : end].split(b"\r\n")
         self._at = end + 4
         fields = [_FIELD.match(match) for match in rest]
         if not _REQUEST.match(line) or not all(fields):
-            return self._refuse(events, 400, "this is no request of HTTP/1.1")
+            return self._refuse(events, 400, "the request is not valid HTTP/1.1")
         head = HttpRequestHead(line, tuple((match[1], match[2].strip(b" \t")) for match in fields if match))
         lengths, codings = head.find_values(b"content-length"), head.find_values(b"transfer-encoding")
         if codings:
             if lengths or [match.lower() for match in codings] != [b"chunked"] or line.endswith(b"1.0"):
-                return self._refuse(events, 400, "the end of the content is uncertain")
+                return self._refuse(
+                    events, 400, "Transfer-Encoding must be chunked, and is not allowed with Content-Length or HTTP/1.0"
+                )
             self._state = _RequestState.SIZE
         elif lengths:
             if len(lengths) > 1 or not _LENGTH.match(lengths[0]):
-                return self._refuse(events, 400, "the end of the content is uncertain")
+                return self._refuse(events, 400, "Content-Length is invalid or repeated")
             self._left = int(lengths[0])
         events.append(head)
         return True
@@ -137,23 +139,23 @@ class HttpRequestReader:
         """Parse a line between chunks; return whether it was complete."""
         end = self._held.find(b"\r\n", self._at, self._at + _CHUNK_LINE_MAX + 2)
         if end < 0 and len(self._held) - self._at > _CHUNK_LINE_MAX:
-            return self._refuse(events, 400, "a chunk's line is too long")
+            return self._refuse(events, 400, "a line of the chunked body is too long")
         if end < 0:
             return False
         line = self._held[self._at : end]
         self._at = end + 2
         if self._state is _RequestState.TRAILER:
             if line and not _FIELD.match(line):
-                return self._refuse(events, 400, "the end of the content is uncertain")
+                return self._refuse(events, 400, "the trailer of the chunked body is malformed")
             self._state = _RequestState.TRAILER if line else _RequestState.HEAD
         elif self._state is _RequestState.CHUNK_END:
             if line:
-                return self._refuse(events, 400, "the end of the content is uncertain")
+                return self._refuse(events, 400, "a chunk of the body is longer than its declared size")
             self._state = _RequestState.SIZE
         else:
             size = _SIZE.match(line)
             if size is None:
-                return self._refuse(events, 400, "the end of the content is uncertain")
+                return self._refuse(events, 400, "the size of a chunk of the body is malformed")
             self._left = int(size[1], 16)
             self._state = _RequestState.CHUNK_END if self._left else _RequestState.TRAILER
         events.append(HttpRequestContent(line + b"\r\n"))

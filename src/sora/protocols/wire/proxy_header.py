@@ -87,12 +87,12 @@ class ProxyHeaderReader:
             end = _find_line_end(held)
             return None if end is None else (_parse_version_1(held[:end]), held[end:])
         if held[:12] != V2_SIGNATURE[: len(held)]:
-            raise ProxyHeaderMissing("no header")
+            raise ProxyHeaderMissing("the PROXY header is missing")
         if len(held) < 16:
             return None
         end = 16 + int.from_bytes(held[14:16], "big")
         if end > limits.PROXY_HEADER_MAX:
-            raise ProxyHeaderMalformed(f"it has {end} octets")
+            raise ProxyHeaderMalformed(f"it has {end} bytes, but the limit is {limits.PROXY_HEADER_MAX}")
         return None if len(held) < end else (_parse_version_2(held[:end]), held[end:])
 
 
@@ -100,7 +100,7 @@ def _find_line_end(held: bytes) -> int | None:
     end = held.find(b"\n", 0, V1_MAX)
     if end < 0:
         if len(held) >= V1_MAX:
-            raise ProxyHeaderMalformed("its line does not end")
+            raise ProxyHeaderMalformed(f"it has no line end within {V1_MAX} bytes")
         return None
     if held[end - 1 : end] != b"\r":
         raise ProxyHeaderMalformed("its line ends without CR")
@@ -110,7 +110,7 @@ def _find_line_end(held: bytes) -> int | None:
 def _parse_version_1(line: bytes) -> ForwardedOrigin:
     match = _LINE.fullmatch(line.decode("latin-1"))
     if match is None:
-        raise ProxyHeaderMalformed("its line is not as version 1 has it")
+        raise ProxyHeaderMalformed("it is not a valid line of version 1")
     if match["unknown"]:
         return ForwardedOrigin()
     kind = IPv4Address if match["family"] == "TCP4" else IPv6Address
@@ -129,9 +129,9 @@ def _parse_version_2(header: bytes) -> ForwardedOrigin:
         # LOCAL: the proxy connects for itself, and the rest is ignored (2.2).
         return ForwardedOrigin()
     if command != _PROXIED:
-        raise ProxyHeaderMalformed(f"its version and command are {command:#04x}")
+        raise ProxyHeaderMalformed(f"its version or command is unknown ({command:#04x})")
     if family > 3 or transport > 2:
-        raise ProxyHeaderMalformed(f"its family and transport are {header[13]:#04x}")
+        raise ProxyHeaderMalformed(f"its address family or transport is unknown ({header[13]:#04x})")
     if not family or not transport:
         return ForwardedOrigin()
     start = 16 + _ADDRESSES[family]
@@ -168,7 +168,7 @@ def _parse_values(header: bytes, at: int) -> dict[int, bytes]:
             if value != crc32c(blank).to_bytes(4, "big"):
                 raise ProxyHeaderMalformed("its checksum is wrong")
         elif kind == _SSL and len(value) < 5:
-            raise ProxyHeaderMalformed("what it says of TLS is cut off")
+            raise ProxyHeaderMalformed("its TLS information is cut off")
         values.setdefault(kind, value)
         at = end
     return values

@@ -31,7 +31,7 @@ def make_accept_value(key: str) -> bytes:
         if len(b64decode(key, validate=True)) != _KEY_OCTETS:
             raise ValueError
     except ValueError:
-        raise InvalidKey("Sec-WebSocket-Key is not 16 octets in base64") from None
+        raise InvalidKey("Sec-WebSocket-Key is not 16 bytes in base64") from None
     return b64encode(sha1(key.encode() + _GUID, usedforsecurity=False).digest())
 
 

@@ -112,22 +112,22 @@ def _convert_attribute(name: str, value: str) -> dict[str, object]:
     if name not in ATTRIBUTES and name != "JA4":
         return {}
     if len(value) > VALUE_MAX or not value.isprintable():
-        raise XclientMalformed(f"the value of {name} cannot be used")
+        raise XclientMalformed(f"the value of {name} is too long, or has control characters")
     if name == "ADDR":
         try:
             return {"address": _parse_address(value)}
         except ValueError:
-            raise XclientMalformed("ADDR is an IP address") from None
+            raise XclientMalformed("ADDR must be an IP address") from None
     if name == "PORT":
         if not _PORT.match(value):
-            raise XclientMalformed("PORT is a number")
+            raise XclientMalformed("PORT must be a number")
         return {"port": int(value)}
     if name == "TTL":
         if not _PORT.match(value):
-            raise XclientMalformed("TTL is a number")
+            raise XclientMalformed("TTL must be a number")
         return {"hops": int(value)}
     if name == "PROTO" and not _PROTOCOL.match(value):
-        raise XclientMalformed("PROTO is SMTP, ESMTP or LMTP")
+        raise XclientMalformed("PROTO must be SMTP, ESMTP or LMTP")
     if name == "CLIENT-TRANSPORT":
         return {"tls": value.upper().startswith("TLS")}
     return {"host" if name == "NAME" else name.lower(): value}

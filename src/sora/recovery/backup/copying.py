@@ -190,7 +190,7 @@ class ObjectCopier:
             except ObjectStoreUnavailable:
                 opened = open_sealed_object(self._vault_ring, name, open_sealed_object(self.ring, name, data) or b"")
             if opened is None:
-                raise Corrupt("the object is no private key")
+                raise Corrupt("the object is not a valid private key")
             return
         opened = open_sealed_object(self.ring, name, data)
         if blake3(data if opened is None else opened).digest() != content.hash:

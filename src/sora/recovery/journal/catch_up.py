@@ -141,7 +141,7 @@ class JournalCatchUp:
             if position != start:
                 raise Busy("another node has replayed the journal")
             if lacks_notes:
-                raise HistoriesParted("the database has changes without notes")
+                raise HistoriesParted("the database has changes that the journal has not recorded")
             for name, value in self._replay.sequences.items():
                 run(_RAISE_SEQUENCE, (value, name))
             for name, table in tables.items():

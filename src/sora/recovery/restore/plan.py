@@ -278,7 +278,7 @@ def _iterate_database_refusals(situation: RestoreSituation) -> Iterator[str]:
     if facts.tables and not facts.is_sora:
         yield f"the schema {facts.schema!r} of the database has tables of another program"
     if facts.accounts and wishes.is_rehearsal != facts.is_rehearsal:
-        kind = "a rehearsal" if facts.is_rehearsal else "no rehearsal"
+        kind = "a rehearsal" if facts.is_rehearsal else "not a rehearsal"
         yield f"the database has {facts.accounts} accounts, and is {kind}: use an empty database"
     if situation.is_replacing and not wishes.replace:
         yield f"the database has {facts.accounts} accounts: --replace replaces all of them"

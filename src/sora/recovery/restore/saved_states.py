@@ -201,7 +201,9 @@ class JournalState:
         if earlier is not None and self._accepts_earlier(earlier):
             return earlier
         rest = (
-            "it has no whole point" if earlier is None else f"its last whole point is {format_moment(earlier.moment)}"
+            "no moment can be restored from it"
+            if earlier is None
+            else f"the last moment that can be restored is {format_moment(earlier.moment)}"
         )
         error = JournalIncomplete(f"{self._describe_gap()}; {rest}. If the object store is being copied, wait for that")
         error.gap, error.damaged_keys = self._describe_gap(), self.damaged_keys

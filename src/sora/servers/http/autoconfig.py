@@ -102,7 +102,7 @@ class AutoconfigResponder:
 
     async def _answer_request(self, request: HttpRequestData) -> HttpAnswer:
         if len(request.uri) > URI_MAX:
-            raise AutoconfigRefused(HTTPStatus.REQUEST_URI_TOO_LONG, f"a request URI has at most {URI_MAX} octets")
+            raise AutoconfigRefused(HTTPStatus.REQUEST_URI_TOO_LONG, f"the request URI is longer than {URI_MAX} bytes")
         path, _, query = request.uri.partition("?")
         # Outlook writes its path in upper or lower case.
         path = path.lower()
@@ -111,9 +111,13 @@ class AutoconfigResponder:
         methods = ("GET", "HEAD", "POST") if path == OUTLOOK_PATH else ("GET", "HEAD")
         if request.method not in methods:
             allowed = (b"allow", ", ".join(methods).encode())
-            raise AutoconfigRefused(HTTPStatus.METHOD_NOT_ALLOWED, "this page is read-only", allowed)
+            raise AutoconfigRefused(
+                HTTPStatus.METHOD_NOT_ALLOWED, f"this page supports only {', '.join(methods)}", allowed
+            )
         if request.size > BODY_MAX:
-            raise AutoconfigRefused(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, f"a body has at most {BODY_MAX} octets")
+            raise AutoconfigRefused(
+                HTTPStatus.REQUEST_ENTITY_TOO_LARGE, f"the body has {request.size} bytes, but the limit is {BODY_MAX}"
+            )
         address = _read_queried_address(query)
         if path in THUNDERBIRD_PATHS:
             return await self._answer_thunderbird(address, request.headers.get("host", ""))
@@ -164,7 +168,7 @@ class AutoconfigResponder:
     async def _require_domain(self, domain: str) -> None:
         """Raise `AutoconfigRefused` if a domain has no accounts here."""
         if not await self._has_domain(domain):
-            raise AutoconfigRefused(HTTPStatus.NOT_FOUND, "this server has no mail for this domain")
+            raise AutoconfigRefused(HTTPStatus.NOT_FOUND, "this server does not host mail for this domain")
 
 
 class SharedPortResponder:
@@ -203,7 +207,7 @@ def _read_queried_address(query: str) -> str:
     try:
         fields = parse_qsl(text, max_num_fields=FIELDS_MAX)
     except ValueError:
-        raise AutoconfigRefused(HTTPStatus.BAD_REQUEST, f"a query has at most {FIELDS_MAX} fields") from None
+        raise AutoconfigRefused(HTTPStatus.BAD_REQUEST, f"the query has more than {FIELDS_MAX} fields") from None
     return next((value.strip() for name, value in fields if name.lower() in ("emailaddress", "email")), "")
 
 
@@ -225,4 +229,6 @@ def _find_domain(host: str) -> str:
     try:
         return normalize_domain_name(name)
     except AddressInvalid:
-        raise AutoconfigRefused(HTTPStatus.BAD_REQUEST, "name an address: ?emailaddress=") from None
+        raise AutoconfigRefused(
+            HTTPStatus.BAD_REQUEST, "the mail address is missing: add ?emailaddress=ADDRESS to the URL"
+        ) from None

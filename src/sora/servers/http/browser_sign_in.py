@@ -73,7 +73,10 @@ class BrowserSignIn:
             detail = "the path supports only POST and DELETE"
             raise RequestProblem(HTTPStatus.METHOD_NOT_ALLOWED, detail, headers=[(b"allow", b"POST, DELETE")])
         if not is_same_origin(request):
-            raise RequestProblem(HTTPStatus.FORBIDDEN, "only the page of this server may sign in here")
+            raise RequestProblem(
+                HTTPStatus.FORBIDDEN,
+                "the request comes from another origin: only this server's own pages may sign in here",
+            )
         if request.method == "DELETE":
             return await self._sign_out(request, visitor)
         call = PageCall.parse(request, visitor)
@@ -142,7 +145,7 @@ class BrowserSignIn:
     async def _check_password(self, call: PageCall) -> HttpAnswer:
         address, password, stays = call.read("address", str), call.read("password", str), call.read("stay", bool, False)
         if parse_claim(address, "").master:
-            raise AuthorizationFailed("masters cannot sign in to pages")
+            raise AuthorizationFailed("master users cannot sign in to the webmail or the admin page")
         gate, peer = self.gate, call.visitor.peer
         signing_in = gate.authenticator.sign_in(
             address,
@@ -215,7 +218,7 @@ class BrowserSignIn:
 
     def _require_provider(self) -> SingleSignOn:
         if self.provider is None:
-            raise Impossible("this server has no single sign-on")
+            raise Impossible("single sign-on is not configured on this server")
         return self.provider
 
     def _read_provider_secrets(self, call: PageCall) -> list[str]:

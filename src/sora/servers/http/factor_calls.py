@@ -110,7 +110,7 @@ class FactorCalls:
         """Add the offered app or passkey. A user who has proven no factor can only add the first one."""
         offer = await self._verify(_OFFER, call.read_text("offer"))
         if offer["permanent_id"] != user.permanent_id:
-            raise AuthenticationFailed("the offer was made to another account")
+            raise AuthenticationFailed("the setup of this second factor was started for another account")
         is_unproven = user.session == REQUEST_SESSION or user.proof is SessionProof.PASSWORD
         try:
             if "passkey" in call.members:
@@ -180,7 +180,9 @@ class FactorCalls:
         if isinstance(error, GuessedTooOften):
             detail = "too many wrong codes: wait, or use a passkey or a recovery code"
             return RequestProblem(HTTPStatus.TOO_MANY_REQUESTS, detail, code="GuessedTooOften")
-        return RequestProblem(HTTPStatus.FORBIDDEN, "the second factor is wrong, or was used", code="FactorRefused")
+        return RequestProblem(
+            HTTPStatus.FORBIDDEN, "the second factor is wrong, or was already used", code="FactorRefused"
+        )
 
     def _record(self, call: PageCall, user: TokenHolder, action: str, detail: str) -> None:
         at, peer = datetime.fromtimestamp(self._now(), UTC), call.visitor.peer
@@ -205,7 +207,7 @@ class FactorCalls:
                 token, await self._make_key(purpose), algorithms=[ALGORITHM], options={"require": ["generation"]}
             )
         except jwt.PyJWTError:
-            raise AuthenticationFailed("the token is not good for this step: sign in again") from None
+            raise AuthenticationFailed("the token is not valid for this step: sign in again") from None
         if claims["made"] + STEP_LIFETIME <= self._now():
             raise AuthenticationFailed("this step has taken too long: sign in again")
         return claims
@@ -216,9 +218,9 @@ def _make_challenge(call: PageCall, claims: dict[str, Any]) -> FactorChallenge:
     try:
         host = find_host(origin)
     except ValueError:
-        raise RequestProblem(HTTPStatus.BAD_REQUEST, "page has no valid host") from None
+        raise RequestProblem(HTTPStatus.BAD_REQUEST, 'the URL in "page" has no valid host') from None
     if not origin.startswith("https://") and host.rpartition(".")[2] != "localhost":
-        raise RequestProblem(HTTPStatus.BAD_REQUEST, "passkeys need a page with TLS")
+        raise RequestProblem(HTTPStatus.BAD_REQUEST, "passkeys work only if the page is opened with https://")
     return FactorChallenge(bytes.fromhex(claims["challenge"]), int(claims["made"] * 1_000), origin)
 
 

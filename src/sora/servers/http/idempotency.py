@@ -39,7 +39,7 @@ def find_repeatable(request: HttpRequestData, secret: bytes) -> RepeatableCall |
     if token is None or request.method != "POST":
         return None
     if not _KEY_PATTERN.match(token):
-        raise RequestProblem(HTTPStatus.BAD_REQUEST, "Idempotency-Key: up to 255 visible characters of ASCII")
+        raise RequestProblem(HTTPStatus.BAD_REQUEST, "Idempotency-Key must be 1 to 255 visible ASCII characters")
     # Bodies contain passwords, which must not be guessable from the digest in the database.
     mac = hmac.new(secret, request.uri.encode("latin-1", "replace") + b"\0" + request.body, hashlib.sha256)
     return RepeatableCall(token, mac.digest())
@@ -71,7 +71,7 @@ async def run_recorded(
 
 def _repeat_answer(earlier: EarlierCall, repeatable: RepeatableCall | None) -> HttpAnswer:
     if repeatable is None or not hmac.compare_digest(earlier.digest, repeatable.digest):
-        detail = "an earlier call with other content had this Idempotency-Key"
+        detail = "this Idempotency-Key was already used for a different request"
         return make_problem_answer(RequestProblem(HTTPStatus.UNPROCESSABLE_ENTITY, detail, code="KeyReused"))
     if earlier.status is None:
         detail = "the first call with this Idempotency-Key is still running"

@@ -51,7 +51,7 @@ async def answer_operation(
 def parse_call(operation: Operation[Any], request: HttpRequestData, values: Mapping[str, str], body_max: int) -> Any:
     """Return the command of a request; `values` are those in its path. Raises `RequestProblem`."""
     if request.size > body_max:
-        detail = f"the body has {request.size} octets, more than the limit of {body_max}"
+        detail = f"the body has {request.size} bytes, more than the limit of {body_max}"
         raise RequestProblem(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, detail)
     check_body_kept(request)
     operation_request = OperationRequest(values, request.uri.partition("?")[2], request.body, request.headers)

@@ -54,14 +54,14 @@ class PageCall:
         except (ValueError, RecursionError):
             members = None
         if not isinstance(members, dict):
-            raise RequestProblem(HTTPStatus.BAD_REQUEST, "send a JSON object")
+            raise RequestProblem(HTTPStatus.BAD_REQUEST, "the body must be a JSON object")
         return cls(request, visitor, members)
 
     def read(self, name: str, kind: type[T], default: T | None = None) -> T:
         """Return a member of the body; without `default` it must exist."""
         value = self.members.get(name, default)
         if not isinstance(value, kind):
-            raise RequestProblem(HTTPStatus.BAD_REQUEST, f"send a JSON object with {name}")
+            raise RequestProblem(HTTPStatus.BAD_REQUEST, f'the body must be a JSON object with a valid "{name}"')
         return value
 
     def read_text(self, name: str, default: str | None = None) -> str:
@@ -82,14 +82,18 @@ class PageCall:
         """Return the URL and the origin of the calling page. Behind a web server, only the page knows them."""
         url = _PAGE_URL.fullmatch(self.read("page", str))
         if url is None or self.request.headers.get("origin", "null") not in ("null", url[1]):
-            raise RequestProblem(HTTPStatus.BAD_REQUEST, "page is not the URL of the page that calls")
+            raise RequestProblem(
+                HTTPStatus.BAD_REQUEST, '"page" must be the URL of the calling page, and match the Origin header'
+            )
         return url[0], url[1]
 
 
 def check_body_size(request: HttpRequestData) -> None:
     """Raise `RequestProblem` if the body is larger than `BODY_MAX`."""
     if request.size > BODY_MAX:
-        raise RequestProblem(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, f"the body may have {BODY_MAX} octets")
+        raise RequestProblem(
+            HTTPStatus.REQUEST_ENTITY_TOO_LARGE, f"the body has {request.size} bytes, but the limit is {BODY_MAX}"
+        )
 
 
 def is_same_origin(request: HttpRequestData) -> bool:

@@ -13,7 +13,7 @@ from sora.self_service.client_presence import run_while_present
 async def open_session(visitor: AnonymousCaller, address: str, password: str) -> IssuedToken:
     """Sign in with a password, and return a token. Raises `AuthenticationFailed`."""
     if parse_claim(address, "").master:
-        raise AuthorizationFailed("masters cannot sign in to the user API")
+        raise AuthorizationFailed("master users cannot sign in to the user API")
     gate, services = visitor.services.gate, visitor.services
     signing_in = gate.admit_with_password(
         address, password.encode("utf-8", "replace"), mechanism="HTTP", peer=visitor.peer, secure=visitor.secure

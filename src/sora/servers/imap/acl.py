@@ -41,7 +41,7 @@ async def _change_rights(
     administered = await _find_administered(session, name)
     identifier = await _check_identifier(session, written, administered.domain)
     if identifier == administered.owner_address:
-        raise CommandRefused("the owner has all rights", b"CANNOT")
+        raise CommandRefused("the owner's rights cannot be changed: the owner always has all rights", b"CANNOT")
     try:
         by = session.signed_in_user.account
         await session.services.sharing.grant(administered.mailbox, identifier, edit, rights, negative=negative, by=by)

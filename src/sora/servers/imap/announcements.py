@@ -102,7 +102,7 @@ def _send_announcement(session: ImapSession, announcement: ViewAnnouncement) -> 
     if not announcement:
         return
     if announcement.must_end:
-        session.send_bye("the selected mailbox was set back: connect again")
+        session.send_bye("the selected mailbox was reset to an earlier state, please reconnect")
     if announcement.expunged:
         _send_expunged(session, announcement.vanished if session.qresync else announcement.expunged)
     if announcement.exists is not None:
@@ -124,7 +124,7 @@ def _send_settled_modseq(session: ImapSession) -> None:
     """Send the MODSEQ up to which the client knows all changes while expunges are pending (RFC 7162 3.2)."""
     if session.qresync and session.selected_mailbox.view.has_unannounced_expunges:
         code = responses.highestmodseq_code(session.selected_mailbox.view.settled_modseq)
-        session.send(responses.untagged_ok("more has happened", code=code))
+        session.send(responses.untagged_ok("expunges are pending", code=code))
 
 
 def _send_changed_flags(session: ImapSession, changed: Sequence[tuple[int, int]]) -> None:

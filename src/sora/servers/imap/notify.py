@@ -158,7 +158,10 @@ class NotifyWatch:
     async def _read_listing(self) -> MailboxListing:
         everything = await self.session.services.mailboxes.list_with_deleted(self.session.signed_in_user.account)
         if len(everything.mailboxes) > limits.IMAP_NOTIFY_MAILBOXES_MAX:
-            raise CommandRefused("there are too many mailboxes", b"NOTIFICATIONOVERFLOW")
+            raise CommandRefused(
+                f"the account has more than {limits.IMAP_NOTIFY_MAILBOXES_MAX} mailboxes, too many for NOTIFY",
+                b"NOTIFICATIONOVERFLOW",
+            )
         return everything
 
     def _remember_listing(self, everything: MailboxListing) -> None:

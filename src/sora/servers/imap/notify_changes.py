@@ -208,7 +208,10 @@ class NotifiedAnnotations:
         if server:
             hashes[_SERVER_ID] = _hash_values(await metadata.read(account, "", _ALL_ENTRIES, AnnotationDepth.ALL))
         if sum(map(len, hashes.values())) > limits.IMAP_NOTIFY_ENTRIES_MAX:
-            raise CommandRefused("there are too many annotations", b"NOTIFICATIONOVERFLOW")
+            raise CommandRefused(
+                f"there are more than {limits.IMAP_NOTIFY_ENTRIES_MAX} annotations, too many for NOTIFY",
+                b"NOTIFICATIONOVERFLOW",
+            )
         return hashes
 
 

@@ -213,7 +213,11 @@ async def expand_filters(session: ImapSession, command: C) -> C:
 async def _expand_level(session: ImapSession, found: SearchCriteria) -> tuple[SearchCriteria, bool]:
     filters = {step.name: step for step in found.steps if isinstance(step, SavedFilterCriterion)}
     if not all(step.utf8 for step in filters.values()):
-        raise CommandRefused("filters are in UTF-8", badcharset_code(search_keys.KNOWN_CHARSETS), is_bad=True)
+        raise CommandRefused(
+            "a search with FILTER must use the charset UTF-8 or US-ASCII",
+            badcharset_code(search_keys.KNOWN_CHARSETS),
+            is_bad=True,
+        )
     entries = [prefix + name for name in filters for prefix in _ENTRY_PREFIXES]
     values = await session.services.metadata.read(session.signed_in_user.account, "", entries, AnnotationDepth.NOTHING)
     programs: dict[str, tuple[Step, ...]] = {}
@@ -239,7 +243,7 @@ async def _expand_level(session: ImapSession, found: SearchCriteria) -> tuple[Se
         else:
             steps.extend(programs[step.name])
         if len(steps) > IMAP_SEARCH_KEYS_MAX:
-            raise LimitReached(f"more than {IMAP_SEARCH_KEYS_MAX} search keys")
+            raise LimitReached(f"with its filters, the search has more than {IMAP_SEARCH_KEYS_MAX} search keys")
     return SearchCriteria(tuple(steps)), modseq
 
 

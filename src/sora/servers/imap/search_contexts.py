@@ -154,7 +154,7 @@ def refuse_tag_reuse(session: ImapSession) -> None:
     """Refuse a tag that a followed search uses (RFC 5267 4.3)."""
     contexts = _get_contexts(session)
     if contexts is not None and any(search.tag == session.tag for search in contexts.searches):
-        raise CommandRefused("this tag belongs to a search with UPDATE", is_bad=True)
+        raise CommandRefused("this tag is still in use by a search with UPDATE: choose another tag", is_bad=True)
 
 
 def follow_search(
@@ -174,7 +174,10 @@ def follow_search(
     )
     if is_over_limit or any(key is SortKey.RELEVANCY for key, _ in order):
         session.send(
-            responses.untagged_no("there are too many searches with UPDATE", code=commands.noupdate_code(session.tag))
+            responses.untagged_no(
+                "this search gets no updates: it exceeds the limits for UPDATE, or is sorted by RELEVANCY",
+                code=commands.noupdate_code(session.tag),
+            )
         )
         return
     criteria = freeze_numbers(command.criteria, selected.view)

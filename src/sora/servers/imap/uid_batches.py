@@ -44,7 +44,7 @@ async def handle_uidbatches(session: ImapSession, command: UidBatchesCommand) ->
     if command.last is not None and command.last < command.first:
         raise CommandRefused("the range of batches must begin with its lower number", b"CLIENTBUG", is_bad=True)
     if command.size < BATCH_SIZE_MIN:
-        raise CommandRefused(f"a batch has at least {BATCH_SIZE_MIN} messages", b"TOOFEW")
+        raise CommandRefused(f"the batch size is {command.size}, but the minimum is {BATCH_SIZE_MIN}", b"TOOFEW")
     ranges = b",".join(b"%d:%d" % batch for batch in list_batches(session.selected_mailbox.view.uids, command))
     session.send((b'* UIDBATCHES (TAG "%b") %b' % (session.tag, ranges)).rstrip() + b"\r\n")
     return CommandDone("UIDBATCHES completed")

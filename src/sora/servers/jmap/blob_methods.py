@@ -63,7 +63,7 @@ async def _upload_blob(context: JmapContext, value: Mapping[str, Any]) -> dict[s
             data = part.cut(source)
         joined.append(data)
         if sum(map(len, joined)) > size_max:
-            raise SetError("tooLarge", f"a blob may have {size_max} octets", maxSize=size_max)
+            raise SetError("tooLarge", f"the blob would be larger than the limit of {size_max} bytes", maxSize=size_max)
     media_type = choose_media_type(media_type)
     blob = await context.store_blob(b"".join(joined), media_type)
     return {"id": blob.id, "type": media_type, "size": blob.size}
@@ -96,7 +96,9 @@ async def get_blobs(context: JmapContext, command: GetBlobs) -> dict[str, Any]:
         if any(name.startswith("data") for name in command.properties):
             octets_left -= len(memoryview(data)[command.offset :][: command.length])
             if octets_left < 0:
-                raise MethodError("requestTooLarge", f"more than {size_max} octets: use downloadUrl")
+                raise MethodError(
+                    "requestTooLarge", f"the requested data is larger than {size_max} bytes: use downloadUrl"
+                )
         blob_properties = await context.show_content(
             show_blob, data, command.properties, command.offset, command.length
         )

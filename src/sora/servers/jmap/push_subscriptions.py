@@ -88,7 +88,7 @@ def _read_property(value: Any, name: str, read: Callable[[Any], Any]) -> Any:
 def _read_types(value: Any) -> tuple[str, ...]:
     types = read_strings(value)
     if len(types) > TYPES_MAX or any(len(type) > NAME_MAX for type in types):
-        raise ValueError("has too many types, or too long ones")
+        raise ValueError(f"has more than {TYPES_MAX} types, or one with more than {NAME_MAX} characters")
     return types
 
 
@@ -98,7 +98,7 @@ def _read_keys(value: Any) -> tuple[bytes, bytes]:
     key, secret = (decode_base64url(read_string(keys.get(name))) for name in ("p256dh", "auth"))
     read_client_key(key)
     if len(secret) != _AUTH_SIZE:
-        raise ValueError(f"has a secret that is not {_AUTH_SIZE} octets long")
+        raise ValueError(f"has a secret that is not {_AUTH_SIZE} bytes long")
     return key, secret
 
 
@@ -121,10 +121,12 @@ def make_subscription(value: dict[str, Any], web_push: WebPushServices, now: dat
     if unknown:
         raise invalid_properties("there is no such property, or the server sets it", *unknown[:20])
     if value.get("verificationCode") is not None:
-        raise invalid_properties("the code is sent to the URL first", "verificationCode")
+        raise invalid_properties(
+            "verificationCode cannot be set at creation: the server first sends it to the URL", "verificationCode"
+        )
     device, url = (_read_property(value.get(name), name, read_string) for name in ("deviceClientId", "url"))
     if not device or len(device) > NAME_MAX:
-        raise invalid_properties(f"deviceClientId has 1 to {NAME_MAX} characters", "deviceClientId")
+        raise invalid_properties(f"deviceClientId must have 1 to {NAME_MAX} characters", "deviceClientId")
     complaint = web_push.destinations.find_complaint(url or "")
     if complaint is not None:
         raise invalid_properties(f"url {complaint}", "url")
@@ -154,7 +156,9 @@ def change_subscription(present: PushSubscription, patch: dict[str, Any], now: d
     if "verificationCode" in patch:
         code = _read_property(patch["verificationCode"], "verificationCode", read_string) or ""
         if not hmac.compare_digest(code.encode(), present.verification_code.encode()):
-            raise invalid_properties("this is not the code that was sent", "verificationCode")
+            raise invalid_properties(
+                "verificationCode differs from the code that was sent to the URL", "verificationCode"
+            )
         present = attrs.evolve(present, is_verified=True)
     if "types" in patch:
         present = attrs.evolve(present, types=_read_property(patch["types"], "types", _read_types))
@@ -167,7 +171,7 @@ def change_subscription(present: PushSubscription, patch: dict[str, Any], now: d
 async def get_push_subscriptions(context: JmapContext, command: GetPushSubscriptions) -> dict[str, Any]:
     """Answer PushSubscription/get."""
     if _HIDDEN.intersection(command.properties or ()):
-        raise MethodError("forbidden", "url and keys are known to the device alone")
+        raise MethodError("forbidden", "url and keys of a push subscription cannot be read")
     property_names = choose_properties(command.properties, _PROPERTIES)
     check_count(context, command.ids or ())
     web_push = context.services.web_push
@@ -186,10 +190,10 @@ async def set_push_subscriptions(context: JmapContext, command: SetPushSubscript
     """Answer PushSubscription/set."""
     limit = context.services.limits.max_objects_in_set
     if len(command.create) + len(command.update) + len(command.destroy) > limit:
-        raise MethodError("requestTooLarge", f"more than {limit} objects")
+        raise MethodError("requestTooLarge", f"the call has more than {limit} objects (maxObjectsInSet)")
     web_push, result = context.services.web_push, SetResult(context.progress)
     if web_push is None:
-        raise MethodError("forbidden", "this server sends no Web Push")
+        raise MethodError("forbidden", "Web Push is not enabled on this server")
     store, owner, now = (
         web_push.subscriptions,
         _find_owner(context),

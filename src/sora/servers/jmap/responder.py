@@ -192,7 +192,7 @@ class JmapResponder:
             return await self._answer_upload(request, context, path)
         if path.startswith(DOWNLOAD_PATH) and request.method in ("GET", "HEAD"):
             return await self._answer_download(request, context, path, query)
-        raise RequestProblem(HTTPStatus.NOT_FOUND, f"there is nothing here; see {SESSION_PATH}")
+        raise RequestProblem(HTTPStatus.NOT_FOUND, f"unknown path or method; the JMAP session is at {SESSION_PATH}")
 
     async def _answer_calls(self, request: HttpRequestData, context: JmapContext) -> HttpAnswer:
         if request.headers.get("content-type", "").partition(";")[0].strip().lower() != "application/json":
@@ -272,7 +272,9 @@ class JmapResponder:
         context = await _enter_account(context, path.removeprefix(UPLOAD_PATH).strip("/"))
         size_max = self._services.limits.max_size_upload
         if request.size > size_max:
-            problem = RequestError("limit", f"an upload may have {size_max} octets", limit="maxSizeUpload")
+            problem = RequestError(
+                "limit", f"the upload has {request.size} bytes, but the limit is {size_max}", limit="maxSizeUpload"
+            )
             return HttpAnswer(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, encode_json(problem.to_json()), CONTENT_TYPE)
         check_body_kept(request)
         media_type = choose_media_type(request.headers.get("content-type", ""))
@@ -337,7 +339,7 @@ class JmapResponder:
         else:
             name, password = _read_password(request.authorization)
             if parse_claim(name, "").master:
-                raise AuthorizationFailed("masters do not sign in here")
+                raise AuthorizationFailed("master users cannot sign in to JMAP")
             gate.refuse_cleartext(visitor.peer, secure=visitor.secure)
             signing_in = gate.authenticator.sign_in(name, password, **sign_in_options)
             entered = await run_while_present(request.client, signing_in)
@@ -363,7 +365,11 @@ def _read_range(request: HttpRequestData, size: int) -> range | None:
     part = range(size)[int(first) : int(last) + 1 if last else None] if first else range(max(0, size - int(last)), size)
     if not part:
         field = (b"content-range", b"bytes */%d" % size)
-        raise RequestProblem(HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE, f"the blob has {size} octets", headers=[field])
+        raise RequestProblem(
+            HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE,
+            f"the requested range is outside the blob, which has {size} bytes",
+            headers=[field],
+        )
     return part
 
 

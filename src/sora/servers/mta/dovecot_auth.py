@@ -96,7 +96,7 @@ class DovecotAuthProtocol(QuestionProtocol[Event]):
             case AuthContinue(id, response):
                 attempt = self._attempts.get(id)
                 if attempt is None or attempt.answer is None:
-                    self.send(format_refused(id, "nothing was asked"))
+                    self.send(format_refused(id, "unexpected CONT: no request with this id waits for a response"))
                 else:
                     answer, attempt.answer = attempt.answer, None
                     answer.callback(response)
@@ -130,7 +130,7 @@ class DovecotAuthProtocol(QuestionProtocol[Event]):
         server_log.peer.set(peer)
         kind = self._gate.list_mechanisms(bindable=False).get(request.mechanism)
         if kind is None:
-            self.send(format_refused(request.id, "this mechanism is not supported"))
+            self.send(format_refused(request.id, "this authentication mechanism is not supported"))
             return
 
         def ask(data: bytes) -> "Deferred[bytes]":

@@ -160,7 +160,7 @@ class PolicyProtocol(QuestionProtocol[PolicyEvent]):
         if isinstance(event, PolicyRequest):
             self.send(await self._answer_request(event))
         else:
-            self.send(self.make_temporary_answer("the question is too long"))
+            self.send(self.make_temporary_answer("the policy request is too long"))
             self.leaving = True
 
     async def _answer_request(self, question: PolicyRequest) -> bytes:

@@ -119,7 +119,7 @@ class _ShownMessage:
         if self.is_ambiguous:
             raise OriginatorsInvalid("the header has a NUL, or a CR without an LF")
         if self.header_size > limits.SENT_HEADER_MAX:
-            raise OriginatorsInvalid(f"the header has more than {limits.SENT_HEADER_MAX} octets")
+            raise OriginatorsInvalid(f"the header has more than {limits.SENT_HEADER_MAX} bytes")
         return parse_originator_fields(self.fields)
 
 
@@ -171,7 +171,9 @@ class MilterProtocol(QuestionProtocol[Event]):
 
     def _add_recipient(self, message: _ShownMessage, recipient: MilterRecipient) -> bytes:
         if message.sender.login and message.recipients >= self._services.max_recipients:
-            return format_smtp_reply(f"452 4.5.3 a message has at most {self._services.max_recipients} recipients")
+            return format_smtp_reply(
+                f"452 4.5.3 too many recipients: the limit is {self._services.max_recipients} for one message"
+            )
         message.recipients += 1
         message.last_recipient = recipient.address
         if message.sender.login:

@@ -28,7 +28,7 @@ from sora.servers.proxy.backend_connection import (
 from sora.servers.proxy.imap_dialogue import ClientIdFields, ImapDialogue
 from sora.servers.proxy.proxy_connection import ProxyConnection, ProxyServices
 
-_BYE: Final = responses.bye("see you soon")
+_BYE: Final = responses.bye("logging out")
 SERVER_IDENTITY: Final = (("name", "sora"), ("version", __version__))
 _OWN_CAPABILITIES: Final = re.compile(
     rb"AUTH=|STARTTLS\Z|LOGINDISABLED\Z|SASL-IR\Z|LITERAL[+-]\Z|ID\Z|LOGIN-REFERRALS\Z", re.I
@@ -236,7 +236,7 @@ class ImapProxyConnection(ProxyConnection[Event]):
         if not self.is_starttls_offered:
             raise ImapProxyRefusal("STARTTLS is not offered here")
         if self.detect_starttls_injection(self.login_framer.octets_ahead):
-            raise ImapProxyRefusal("nothing may follow STARTTLS before its answer")
+            raise ImapProxyRefusal("data was sent after STARTTLS without waiting for its answer")
         self.send(responses.ok(tag, "begin TLS now"))
         self._framer, self._fields = None, ()
         self.begin_tls()

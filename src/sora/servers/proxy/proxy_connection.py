@@ -171,7 +171,7 @@ class ProxyConnection(ClientConnection[E]):
         self.refuse_cleartext()
         kind = self.mechanisms.get(mechanism)
         if kind is None:
-            raise Impossible("this mechanism is not supported")
+            raise Impossible("this authentication mechanism is not supported")
         make = ScramMechanism if mechanism in PROOF_MECHANISMS else kind
         exchange = SaslExchange(make(), line_max=TOKEN_LINE_MAX if mechanism in TOKEN_MECHANISMS else LINE_MAX)
         step, first = exchange.start(initial), initial or b""
@@ -185,7 +185,7 @@ class ProxyConnection(ClientConnection[E]):
             case TokenEvidence(authentication=name) | SaslLookup(name=name):
                 credentials = ForwardedCredentials(mechanism, name, client_response=first)
             case _:
-                raise Impossible("this mechanism is not supported")
+                raise Impossible("this authentication mechanism is not supported")
         return await self._forward_credentials(credentials, mechanism, ask)
 
     async def _cancel_challenge(self, challenge: bytes) -> bytes:

@@ -55,7 +55,7 @@ async def refresh(visitor: AnonymousCaller, command: Refresh) -> Token:
     sessions = visitor.services.sessions
     token = command.token or visitor.token
     if not token:
-        raise AuthenticationFailed("present your token")
+        raise AuthenticationFailed("the token is missing: send the header Authorization: Bearer TOKEN")
     return _make_token_answer(await sessions.renew_session(await sessions.find_holder(token, peer=visitor.peer)))
 
 

@@ -146,13 +146,15 @@ class WebmailResponder:
         emails = json.loads(answer.body).get("methodResponses", [["", {}, ""]])[0][1].get("list") or [{}]
         url = find_one_click_url(emails[0].get(TARGETS), emails[0].get(WISH))
         if url is None:
-            raise RequestProblem(HTTPStatus.UNPROCESSABLE_ENTITY, "the message offers no one-click request")
+            raise RequestProblem(HTTPStatus.UNPROCESSABLE_ENTITY, "the message does not offer one-click unsubscription")
         self._count_unsubscribing(holder.account)
         try:
             await self._unsubscriber.unsubscribe(url)
         except UnsubscribingFailed:
             # The reason would tell which names exist in the operator's network.
-            raise RequestProblem(HTTPStatus.FAILED_DEPENDENCY, "the list has not accepted the request") from None
+            raise RequestProblem(
+                HTTPStatus.FAILED_DEPENDENCY, "the list's server has not accepted the unsubscription"
+            ) from None
         return HttpAnswer(HTTPStatus.NO_CONTENT)
 
     def _count_unsubscribing(self, account: AccountId) -> None:
@@ -162,7 +164,7 @@ class WebmailResponder:
         if now - began >= _HOUR:
             began, count = now, 0
         if count >= self._max_unsubscribes:
-            detail = f"an account may leave {self._max_unsubscribes} lists within an hour (max_unsubscribes)"
+            detail = f"too many unsubscriptions: the limit is {self._max_unsubscribes} in an hour (max_unsubscribes)"
             retry = (b"retry-after", b"%d" % (began + _HOUR - now + 1))
             raise RequestProblem(HTTPStatus.TOO_MANY_REQUESTS, detail, headers=[retry])
         self._unsubscribes.put(account, (began, count + 1))

@@ -116,7 +116,7 @@ def _has_synchronous_standby(host: DatabaseHostState) -> bool:
 
 def _describe_standby(standby: StandbyState) -> str:
     mode = {True: "synchronous ", False: "asynchronous ", None: ""}[standby.is_synchronous]
-    lag = "" if standby.lag_octets is None else f", {standby.lag_octets:,} octets behind"
+    lag = "" if standby.lag_octets is None else f", {standby.lag_octets:,} bytes behind"
     return f"{mode}standby {standby.name}{lag}"
 
 
@@ -152,7 +152,7 @@ def _check_standbys(primary: DatabaseHostState) -> Iterator[ReplicationProblem]:
     for standby in primary.standbys:
         octets, seconds = standby.lag_octets or 0, standby.lag_seconds or 0.0
         if octets > LAG_OCTETS_MAX or seconds > LAG_SECONDS_MAX:
-            text = f"standby {standby.name} is {octets:,} octets and {seconds:.0f} s behind"
+            text = f"standby {standby.name} is {octets:,} bytes and {seconds:.0f} s behind"
             yield ReplicationProblem("lag", text, "look at its disk, its network and its long queries")
 
 

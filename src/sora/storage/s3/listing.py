@@ -65,7 +65,9 @@ class KeyListing:
                 break
             empty = 0 if page.objects else empty + 1
             if empty > EMPTY_MAX or not (page.next_token or page.objects):
-                raise ObjectStoreUnavailable("the object store's listing goes on without saying how")
+                raise ObjectStoreUnavailable(
+                    "the object store's listing is truncated, but does not say where to continue"
+                )
             self._last_position = prefix, seen, page.next_token or None
             if page.next_token:
                 start = {"continuation-token": page.next_token}

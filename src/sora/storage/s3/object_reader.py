@@ -121,7 +121,9 @@ def _check_range(start: int, length: int, reply: WebAnswer) -> None:
     ):
         first, last, size = map(int, match.groups())
         if (first, last + 1) != (start, min(start + length, size)):
-            raise UploadMismatch(f"the object store sends the octets {first} to {last}, not {length} from {start} on")
+            raise UploadMismatch(
+                f"the object store sent bytes {first} to {last}, but {length} bytes from {start} were requested"
+            )
 
 
 def check_missing_key(reply: WebAnswer) -> None:

@@ -45,7 +45,7 @@ class ObjectWriter:
                 return
             # Even if each part was stored, the whole object may lack one.
             if not await self._verify_object(key, data, UploadProof.NONE if proof is UploadProof.PROVEN else proof):
-                raise UploadMismatch("the object is not what its parts were")
+                raise UploadMismatch("the uploaded object differs from its parts")
             return
         await self._put_whole(key, data)
 
@@ -63,7 +63,7 @@ class ObjectWriter:
                 return
             if proof is UploadProof.NONE:
                 break
-        raise UploadMismatch("the object store does not hold what it was sent")
+        raise UploadMismatch("the stored object differs from what was uploaded")
 
     async def _verify_object(self, key: str, data: bytes, given: UploadProof) -> bool:
         """Tell whether the store has the object: check its length or, if the ETag raises doubts, read it once."""

@@ -18,10 +18,13 @@ def find_s3_complaints(section: S3Section) -> list[str]:
             url.scheme in ("http", "https") and bool(url.hostname) and port != 0,
             "endpoint must be an http:// or https:// URL",
         ),
-        (url.scheme != "http" or section.disable_tls, "endpoint is not TLS; set disable_tls to accept that"),
+        (url.scheme != "http" or section.disable_tls, "endpoint does not use TLS; set disable_tls to accept that"),
         (not url.path.strip("/") and not url.query, "endpoint must not have a path"),
         (bool(section.bucket), "bucket is missing"),
-        ((section.access_key is None) == (section.secret_key is None), "access_key and secret_key go together"),
+        (
+            (section.access_key is None) == (section.secret_key is None),
+            "access_key and secret_key must be set together",
+        ),
         (
             section.ca_file is None or _has_certificate(section.ca_file),
             "ca_file cannot be read or holds no certificate",

@@ -52,7 +52,7 @@ class S3Signer:
             self._resolving = aio.SharedResult()
             self._resolve_credentials(self._resolving)
         deadline = self._settings.deadline
-        make_error = partial(StoreInterrupted, f"S3 credentials cannot be had in {deadline:.0f} s", has_answered=False)
+        make_error = partial(StoreInterrupted, f"cannot get S3 credentials within {deadline:.0f} s", has_answered=False)
         return await aio.timeout(self._resolving.wait(), deadline, self._reactor, make_error)
 
     def forget_credentials(self) -> None:
@@ -89,7 +89,7 @@ class S3Signer:
         except Exception as error:
             # Refusals of STS are not a BotoCoreError, expired renewals are a RuntimeError, and each source may raise
             # its own.
-            raise ObjectStoreUnavailable(f"S3 credentials cannot be had: {' '.join(str(error).split())}") from error
+            raise ObjectStoreUnavailable(f"cannot get S3 credentials: {' '.join(str(error).split())}") from error
 
     def sign(
         self, credentials: ReadOnlyCredentials, method: str, url: str, headers: dict[str, str], payload_hash: str

@@ -27,7 +27,7 @@ def judge_upload(reply: WebAnswer, payload: RequestPayload) -> UploadProof:
     checksum = reply.get_header("x-amz-checksum-sha256")
     if checksum:
         if checksum != payload.sha256_base64:
-            raise UploadMismatch("the server's SHA-256 is not that of what was sent")
+            raise UploadMismatch("the object store's SHA-256 differs from that of the uploaded data")
         return UploadProof.PROVEN
     tag = reply.get_header("etag").removeprefix("W/").strip('"').lower()
     if tag == payload.md5.hex():

@@ -37,12 +37,12 @@ class ListingPage:
 def _parse_xml(body: bytes) -> ElementTree.Element:
     # Entities that expand to huge texts need a document type, which S3 never sends.
     if b"<!DOCTYPE" in body or b"<!ENTITY" in body:
-        raise ObjectStoreUnavailable("the object store's answer has a document type")
+        raise ObjectStoreUnavailable("the object store's answer has a DOCTYPE, which is not allowed")
     try:
         # Stores may send white space while they work, but nothing may precede an XML declaration.
         root = ElementTree.fromstring(_strip_beginning(body))  # noqa: S314 - bounded, and without entities
     except ElementTree.ParseError as error:
-        raise ObjectStoreUnavailable(f"the object store's answer is no XML: {error}") from error
+        raise ObjectStoreUnavailable(f"the object store's answer is not valid XML: {error}") from error
     for element in root.iter():
         element.tag = _NAMESPACE.sub("", element.tag)
     return root
@@ -79,7 +79,7 @@ def parse_listing(body: bytes, prefix: str = "") -> ListingPage:
     """Parse a listing of keys that begin with `prefix`. Raises `ObjectStoreUnavailable` if it is invalid."""
     root = _parse_xml(body)
     if root.tag != "ListBucketResult":
-        raise ObjectStoreUnavailable("the object store's answer is no listing")
+        raise ObjectStoreUnavailable("the object store's answer is not a listing of objects")
     # Only servers that declare an encoding have encoded the keys.
     encoded = root.findtext("EncodingType", "") == "url"
     objects: list[tuple[str, int, float]] = []

@@ -123,7 +123,7 @@ class IncomingMessage:
         whole = io.BytesIO(bytes(self.size))
         whole.writelines(chain(map(self._memory.spool.read_block, spooled), pieces))
         if whole.tell() != self.size:
-            raise OSError("the spool lacks a part of it")
+            raise OSError("a part of its temporary file is missing")
         return whole.getvalue()
 
     def _drop_spooled(self) -> None:

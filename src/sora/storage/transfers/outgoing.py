@@ -74,7 +74,7 @@ class _WaitingAnswer:
         if not self._spooled and self._evicting.locked:
             await self._evicting.run(lambda: None)
         if self._has_lost_blocks:
-            raise OSError("the process has no memory for the rest of an answer")
+            raise OSError("the server has no memory left for the rest of the answer")
         if self._spooled:
             return await self._memory.run_on_spool(self._take_spooled, self._spooled.popleft())
         return next(self._in_memory, b"")

@@ -52,5 +52,5 @@ class SendingMemory:
         more = octets - before
         has_others = self.memory.octets > before
         if more > 0 and has_others and not self.memory.has_room(str(account), more, octets_max=self.octets_max):
-            raise Busy("too much is being read at once, try again")
+            raise Busy("the server is reading too many messages at once, try again")
         self.memory.add(str(account), more)

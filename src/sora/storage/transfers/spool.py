@@ -79,7 +79,7 @@ class SpoolFile:
         try:
             return self._cipher.decrypt(block.digest, sealed, None)
         except InvalidTag:
-            raise OSError("a block of the spool was changed") from None
+            raise OSError("a temporary file of a large message is damaged") from None
 
     def drop_blocks(self, blocks: Sequence[SpooledBlock]) -> None:
         """End one use of each block."""

@@ -72,12 +72,12 @@ class RefusalTests(RemoteCliTestCase):
         self.assertEqual(result.exit_code, 2)
         self.assertIn("none.pem: No such file", result.stderr)
         self.config.write_text(f"{text}tls_verify = false\n")
-        self.assertIn("is not checked", self.admin("accounts", "list").stderr)
+        self.assertIn("is not verified", self.admin("accounts", "list").stderr)
 
     def test_admin_command_that_needs_direct_database_access_is_refused_over_http(self) -> None:
         result = self.admin("export-maildir", "--email", "ann@example.com", "--path", str(self.config.parent / "mail"))
         self.assertEqual(result.exit_code, 2)
-        self.assertIn("this needs the database, and cannot be done by way of admin_cli.addr", result.stderr)
+        self.assertIn("needs direct access to the database", result.stderr)
 
 
 class RemoteOutageTests(RemoteCliTestCase):

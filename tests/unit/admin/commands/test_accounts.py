@@ -143,13 +143,13 @@ class AddressTests(CliTestCase):
             self.assertNotIn("*@example.com", self.run_ok("accounts", "show", "--email", USER))
         result = self.admin("accounts", "update", "--email", USER, "--add-alias", "info-*@example.com")
         self.assertEqual(result.exit_code, 2)
-        self.assertIn("*@example.com takes the mail", " ".join(result.stderr.split()))
+        self.assertIn("*@example.com, which takes the mail", " ".join(result.stderr.split()))
 
     def test_removing_an_unknown_alias_prints_a_note(self) -> None:
         self.create()
         result = self.admin("accounts", "update", "--email", USER, "--remove-alias", "inof@example.com")
         self.assertEqual((result.exit_code, result.stdout), (0, f"unchanged {USER}\n"))
-        self.assertIn(f"inof@example.com is no alias of {USER}", result.stderr)
+        self.assertIn(f"inof@example.com is not an alias of {USER}", result.stderr)
 
     def test_cli_can_look_up_an_account_by_an_alias_and_remove_that_alias_in_one_command(self) -> None:
         self.create()
@@ -302,7 +302,7 @@ class PasswordTests(CliTestCase):
         for text, reason in (
             ("{MD4}abc", "scheme"),
             ("secret", "scheme"),
-            ("{BLF-CRYPT}$2b$10$short", "no bcrypt hash"),
+            ("{BLF-CRYPT}$2b$10$short", "not a valid bcrypt hash"),
             ("", "scheme"),
             ("$6$ü", "malformed"),
         ):

@@ -74,7 +74,7 @@ class ConfigTests(CliTestCase):
         )
         result = self.admin("config", "check", "--connect", "--config", str(self.config))
         self.assertEqual((result.exit_code, objects.objects), (75, {}))
-        self.assertIn("it does not tell that an object is missing: 403", result.stderr)
+        self.assertIn("it does not report missing objects as missing: 403", result.stderr)
 
     def test_config_check_warns_if_multipart_uploads_cannot_be_aborted(self) -> None:
         self.patch(type(self.storage), "try_abort", lambda *_: fail(ObjectStoreUnavailable("403")))

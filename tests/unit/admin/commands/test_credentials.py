@@ -76,7 +76,7 @@ class CredentialsTests(CliTestCase):
     def test_adding_more_app_passwords_than_the_account_limit_is_refused(self) -> None:
         self.run_ok("credentials", "add", USER, "--name", "phone")
         self.config.write_text("[auth]\ncredentials_max = 2\n")
-        self.assertIn("at most 2", self.refused("credentials", "add", USER, "--name", "y", "-c", str(self.config)))
+        self.assertIn("already has 2", self.refused("credentials", "add", USER, "--name", "y", "-c", str(self.config)))
         self.assertEqual(self.read_credentials().keys(), {"", "phone"})
 
     def test_app_password_can_be_revoked_by_name_or_id(self) -> None:
@@ -146,7 +146,7 @@ class RemoteCredentialsTests(CredentialsTests, RemoteCliTestCase):
         """The server's limit applies."""
         for number in range(9):
             self.run_ok("credentials", "add", USER, "--name", f"phone {number}")
-        self.assertIn("at most 10", self.refused("credentials", "add", USER, "--name", "one more"))
+        self.assertIn("already has 10", self.refused("credentials", "add", USER, "--name", "one more"))
 
 
 @long_test
@@ -157,4 +157,4 @@ class RunningServerCredentialsTests(CredentialsTests, RunningServerTestCase):
         """The server has a limit of its own."""
         for number in range(9):
             self.run_ok("credentials", "add", USER, "--name", f"phone {number}")
-        self.assertIn("at most 10", self.refused("credentials", "add", USER, "--name", "one more"))
+        self.assertIn("already has 10", self.refused("credentials", "add", USER, "--name", "one more"))

@@ -100,7 +100,7 @@ class RecoveryTests(CliTestCase):
         self.deliver_and_expunge(self.inbox, "Lunch", "Dinner")
         self.successResultOf(self.storage.store.quotas.update_limits(self.account, {"messages": 1}))
         _, err = self.command("messages", "restore", USER, "--mailbox", "INBOX", code=1)
-        self.assertIn("there are 2 messages, and the account has room for 1", err)
+        self.assertIn("there are 2 messages, but the quota has room for only 1", err)
         self.assertEqual(self.held("INBOX"), 0)
 
     def test_cli_refuses_to_restore_messages_without_a_valid_message_id_or_date(self) -> None:

@@ -44,7 +44,9 @@ class TlsCommandTests(CliTestCase):
             self.admin("tls", "import", "other.example.net", str(self.cert), str(self.key)).stderr,
         )
         self.key.write_bytes(UNRELATED.private())
-        self.assertIn("the key is not that", self.admin("tls", "import", HOST, str(self.cert), str(self.key)).stderr)
+        self.assertIn(
+            "the private key does not match", self.admin("tls", "import", HOST, str(self.cert), str(self.key)).stderr
+        )
         self.assertIn("in PEM", self.admin("tls", "import", HOST, str(self.key), str(self.cert)).stderr)
         self.assertIn("must be a host", self.admin("tls", "import", "a/../b", str(self.cert), str(self.key)).stderr)
 

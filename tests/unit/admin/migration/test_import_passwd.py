@@ -75,7 +75,7 @@ class ImportTests(CliTestCase):
         self.assertEqual([int(line.partition(":")[0]) for line in told], [1, 2, 3, 4, 5, 6, 7, 9, 10, 11, 12, 13, 14])
         for line, word in zip(told, ("eight", "", "--domain", "no pass", "nologin", "allow_nets"), strict=False):
             self.assertIn(word, line)
-        self.assertIn("line 8 has the same user", told[7])
+        self.assertIn("this user is already in line 8", told[7])
         self.assertNotIn("secret", err)
         self.assertNotIn("LYZ", err)
 

@@ -97,11 +97,11 @@ class SmarthostTests(QuickstartHostCase):
         for options, reason in (
             (("--smarthost", "ann:secret@smtp.example.net"), "write the smarthost as"),
             (("--smarthost", "smtp.example.net:70000"), "write the smarthost as"),
-            (("--smarthost", "192.0.2.1"), "no full host name"),
+            (("--smarthost", "192.0.2.1"), "not a full host name"),
             (("--smarthost", "smtp.example.net", "--smarthost-user", "ann:secret"), "with a colon"),
             (("--smarthost", "smtp.example.net", "--no-smarthost"), "either"),
-            (("--smarthost-user", "ann"), "belongs to --smarthost"),
-            (("--smarthost-password-file", __file__), "belongs to --smarthost-user"),
+            (("--smarthost-user", "ann"), "needs --smarthost"),
+            (("--smarthost-password-file", __file__), "needs --smarthost-user"),
             ((*account, str(self.folder / "lines")), "one line"),
             ((*account, str(self.folder / "empty")), "has no password"),
         ):

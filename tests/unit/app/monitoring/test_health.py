@@ -38,7 +38,7 @@ class DatabaseHealthTests(unittest.SynchronousTestCase):
             self.assertEqual(self.successResultOf(reason), expected)
 
     def test_read_only_database_fails_the_readiness_check(self) -> None:
-        reason = self.probe_database(fail(StorageFull("the database takes no changes now")))
+        reason = self.probe_database(fail(StorageFull("the database is read-only at the moment")))
         self.assertEqual(self.successResultOf(reason), "the database takes no changes")
 
     def test_readiness_check_fails_if_the_synchronous_standby_does_not_answer(self) -> None:

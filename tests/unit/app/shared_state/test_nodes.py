@@ -75,5 +75,5 @@ class NodesTests(unittest.SynchronousTestCase):
     def test_cluster_status_request_fails_on_a_server_that_is_in_no_cluster(self) -> None:
         alone = nodes(parse_configuration("", None, {}))
         alone.start()
-        with self.assertRaisesRegex(ValueError, "in no cluster"):
+        with self.assertRaisesRegex(ValueError, "not in a cluster"):
             alone.describe_status()

@@ -47,8 +47,8 @@ class ReplicationFindingTests(DoctorTestCase):
         self.assertIs(finding.severity, RemarkSeverity.INFO)
         self.assertEqual(
             finding.text,
-            "primary a on timeline 3; synchronous standby b, 0 octets behind; "
-            "asynchronous standby c, 2,048 octets behind",
+            "primary a on timeline 3; synchronous standby b, 0 bytes behind; "
+            "asynchronous standby c, 2,048 bytes behind",
         )
 
     def test_doctor_does_not_take_a_promoted_server_without_a_standby_for_the_primary(self) -> None:
@@ -79,7 +79,7 @@ class ReplicationFindingTests(DoctorTestCase):
             (make_state(attrs.evolve(STANDBY, is_primary=True, timeline=2)), "c (timeline 2) is a primary beside a"),
             (make_state(standbys=(SYNCHRONOUS,)), "only one standby"),
             (make_state(standbys=(SYNCHRONOUS, attrs.evolve(SPARE, lag_seconds=61.0))), "61 s behind"),
-            (make_state(standbys=(SYNCHRONOUS, attrs.evolve(SPARE, lag_octets=10**9))), "1,000,000,000 octets"),
+            (make_state(standbys=(SYNCHRONOUS, attrs.evolve(SPARE, lag_octets=10**9))), "1,000,000,000 bytes"),
             (make_state(standbys=(StandbyState("b"), StandbyState("c"))), "may not see"),
         ):
             self.assert_finding(state, WARNING, text)

@@ -31,11 +31,13 @@ class LineTests(SynchronousTestCase):
         self.assertEqual(framer().feed(b"NOOP\r\nQUIT\r\n"), [LmtpLine(b"NOOP"), LmtpLine(b"QUIT")])
 
     def test_lmtp_command_that_ends_with_a_bare_lf_is_refused(self) -> None:
-        self.assertEqual(framer().feed(b"NOOP\nQUIT\r\n"), [LmtpBadLine("a line ends with CRLF"), LmtpLine(b"QUIT")])
+        self.assertEqual(
+            framer().feed(b"NOOP\nQUIT\r\n"), [LmtpBadLine("the line must end with CRLF"), LmtpLine(b"QUIT")]
+        )
 
     def test_lmtp_command_with_a_stray_cr_or_nul_is_refused(self) -> None:
         events = framer().feed(b"NO\rOP\r\nNO\0OP\r\n")
-        self.assertEqual(events, [LmtpBadLine("stray CR or NUL")] * 2)
+        self.assertEqual(events, [LmtpBadLine("the line contains a bare CR or a NUL")] * 2)
 
     def test_overlong_lmtp_line_is_refused_without_being_buffered(self) -> None:
         one = framer()

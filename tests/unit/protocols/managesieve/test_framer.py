@@ -49,28 +49,50 @@ class FramerTests(SynchronousTestCase):
     def test_oversized_putscript_is_discarded_and_the_next_command_is_read(self) -> None:
         events = feed(b'PUTSCRIPT "a" {60+}\r\n' + b"x" * 60 + b"\r\nNOOP\r\n")
         self.assertEqual(
-            events, [ManageSieveFault("a string has at most 50 octets", "QUOTA/MAXSIZE"), ManageSieveCommand("NOOP")]
+            events,
+            [
+                ManageSieveFault("the command's strings exceed the limit of 50 bytes", "QUOTA/MAXSIZE"),
+                ManageSieveCommand("NOOP"),
+            ],
         )
 
     def test_oversized_managesieve_literal_gets_an_error_instead_of_a_continuation(self) -> None:
         events = feed(b'PUTSCRIPT "a" {60}\r\nNOOP\r\n')
         self.assertEqual(
-            events, [ManageSieveFault("a string has at most 50 octets", "QUOTA/MAXSIZE"), ManageSieveCommand("NOOP")]
+            events,
+            [
+                ManageSieveFault("the command's strings exceed the limit of 50 bytes", "QUOTA/MAXSIZE"),
+                ManageSieveCommand("NOOP"),
+            ],
         )
 
     def test_managesieve_closes_the_connection_for_a_huge_literal_or_overlong_line(self) -> None:
-        self.assertEqual(feed(b'PUTSCRIPT "a" {1001+}\r\n'), [ManageSieveStreamLost("a string has at most 50 octets")])
+        self.assertEqual(
+            feed(b'PUTSCRIPT "a" {1001+}\r\n'),
+            [ManageSieveStreamLost("the command's strings exceed the limit of 50 bytes")],
+        )
         self.assertEqual(feed(b"x" * 101), [ManageSieveStreamLost("the line is too long")])
 
     def test_malformed_managesieve_command_gives_an_error_with_the_reason(self) -> None:
         self.assertEqual(feed(b"\r\n"), [ManageSieveFault("a command is expected")])
-        self.assertEqual(feed(b'NOOP"a"\r\n'), [ManageSieveFault("this is no command")])
-        self.assertEqual(feed(b'"a" "b"\r\n'), [ManageSieveFault("a line begins with a command")])
-        self.assertEqual(feed(b"NOOP a\r\n"), [ManageSieveFault("the arguments of NOOP are strings and numbers")])
-        self.assertEqual(feed(b"\0\xff\r\n"), [ManageSieveFault("this is no command")])
+        self.assertEqual(
+            feed(b'NOOP"a"\r\n'),
+            [ManageSieveFault("syntax error: expected a command, followed by quoted strings, literals or numbers")],
+        )
+        self.assertEqual(feed(b'"a" "b"\r\n'), [ManageSieveFault("the line must begin with a command")])
+        self.assertEqual(
+            feed(b"NOOP a\r\n"), [ManageSieveFault("the arguments of NOOP must be quoted strings, literals or numbers")]
+        )
+        self.assertEqual(
+            feed(b"\0\xff\r\n"),
+            [ManageSieveFault("syntax error: expected a command, followed by quoted strings, literals or numbers")],
+        )
 
     def test_unterminated_managesieve_string_does_not_swallow_the_next_command(self) -> None:
-        refused = [ManageSieveFault("this is no command"), ManageSieveCommand("NOOP")]
+        refused = [
+            ManageSieveFault("syntax error: expected a command, followed by quoted strings, literals or numbers"),
+            ManageSieveCommand("NOOP"),
+        ]
         for line in (
             b'PUTSCRIPT "holiday {12+}',
             b'PUTSCRIPT "holiday {12}',

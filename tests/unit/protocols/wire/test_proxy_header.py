@@ -68,7 +68,7 @@ class HeaderTests(SynchronousTestCase):
         ):
             self.refused([good.replace(old, new, 1).encode()], why)
         self.refused([b"PROXY TCP6 fe80::1%eth0 ::1 1 2\r\n"], "line")
-        self.refused([b"PROXY UNKNOWN " + b"f" * 93, b"PROXY UNKNOWN " + b"f" * 92 + b"\r\n"], "does not end")
+        self.refused([b"PROXY UNKNOWN " + b"f" * 93, b"PROXY UNKNOWN " + b"f" * 92 + b"\r\n"], "no line end")
 
     # Covers T5 of docs/develop/test-cases.md.
     def test_proxy_protocol_v2_header_gives_the_client_address_and_tlvs(self) -> None:
@@ -116,19 +116,19 @@ class HeaderTests(SynchronousTestCase):
         spoilt = bytearray(binary(checksum=True))
         spoilt[20] ^= 1
         self.refused([bytes(spoilt), binary(CLIENT, "192.0.2.1", value(0x03, b"1"))], "checksum")
-        self.refused([binary(command=0x22), binary(command=0x11)], "version and command")
-        self.refused([raw(0x41, bytes(12)), raw(0x13, bytes(12))], "family and transport")
+        self.refused([binary(command=0x22), binary(command=0x11)], "version or command")
+        self.refused([raw(0x41, bytes(12)), raw(0x13, bytes(12))], "family or transport")
         self.refused([raw(0x11, bytes(11)), raw(0x21, bytes(35)), raw(0x31, bytes(215))], "addresses are cut off")
         cut = (value(0x05, b"name")[:-1], b"\x05", b"\x05\0")
         self.refused([binary(CLIENT, "192.0.2.1", one) for one in cut], "values is cut off")
-        self.refused([binary(CLIENT, "192.0.2.1", value(0x20, b"\x01"))], "says of TLS")
+        self.refused([binary(CLIENT, "192.0.2.1", value(0x20, b"\x01"))], "TLS information")
 
     # Covers T5 of docs/develop/test-cases.md.
     def test_oversized_proxy_protocol_header_is_refused_as_soon_as_its_length_is_known(self) -> None:
         fits = limits.PROXY_HEADER_MAX - 16 - 12 - 3
         self.assertIsNotNone(self.read(binary(CLIENT, "192.0.2.1", value(0x04, bytes(fits)))))
         # It is refused when its length is known, not when all of it is there.
-        self.refused([binary(CLIENT, "192.0.2.1", value(0x04, bytes(fits + 1)))[:16]], "octets")
+        self.refused([binary(CLIENT, "192.0.2.1", value(0x04, bytes(fits + 1)))[:16]], "but the limit is")
 
     def test_proxy_protocol_parser_reports_a_missing_header_if_the_input_is_another_protocol(self) -> None:
         for data in (b"\x16\x03\x01", b"a1 NOOP\r\n", b"PROXIMITY", b"PASS x", b"\r\n\r\n\r\n", b"\n"):

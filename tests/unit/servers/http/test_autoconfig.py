@@ -135,7 +135,7 @@ class AutoconfigTests(unittest.SynchronousTestCase):
             self.ask("/apple.mobileconfig?email=ann@example.net"),
             self.outlook("ann@example.net"),
         ):
-            self.assertEqual((answer.status, answer.body), (404, b"this server has no mail for this domain\n"))
+            self.assertEqual((answer.status, answer.body), (404, b"this server does not host mail for this domain\n"))
 
     def test_invalid_autodiscover_request_gets_an_outlook_error_code(self) -> None:
         for body, code in (

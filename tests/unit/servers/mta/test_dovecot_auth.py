@@ -167,12 +167,18 @@ class DovecotAuthTests(MtaServerCase):
     def test_dovecot_auth_answers_a_failed_login_with_fail_and_a_reason(self) -> None:
         for asked, reason in (
             (postfix(1, "PLAIN", WRONG), REFUSED),
-            (postfix(1, "PLAIN", PLAIN, secured=False), b"reason=sign in over TLS\n"),
-            (postfix(1, "PLAIN", PLAIN, secured=False, peer="unknown"), b"reason=sign in over TLS\n"),
-            (postfix(1, "PLAIN", PLAIN, secured=False, peer=""), b"reason=sign in over TLS\n"),
+            (postfix(1, "PLAIN", PLAIN, secured=False), b"reason=signing in requires an encrypted connection (TLS)\n"),
+            (
+                postfix(1, "PLAIN", PLAIN, secured=False, peer="unknown"),
+                b"reason=signing in requires an encrypted connection (TLS)\n",
+            ),
+            (
+                postfix(1, "PLAIN", PLAIN, secured=False, peer=""),
+                b"reason=signing in requires an encrypted connection (TLS)\n",
+            ),
             (postfix(1, "PLAIN", b"!"), b"reason=the response is not base64\n"),
-            (postfix(1, "GSSAPI"), b"reason=this mechanism is not supported\n"),
-            (b"CONT\t1\tYQ==\n", b"reason=nothing was asked\n"),
+            (postfix(1, "GSSAPI"), b"reason=this authentication mechanism is not supported\n"),
+            (b"CONT\t1\tYQ==\n", b"reason=unexpected CONT: no request with this id waits for a response\n"),
         ):
             self.assertEqual(self.exchange(HANDSHAKE, asked), b"FAIL\t1\t" + reason, asked)
 
@@ -212,7 +218,7 @@ class DovecotAuthTests(MtaServerCase):
             protocol.dataReceived(postfix(id, "PLAIN"))
         transport.clear()
         protocol.dataReceived(b"CONT\t0\t" + PLAIN + b"\nCONT\t1\t" + PLAIN + b"\nCANCEL\t2\nCONT\t2\t" + PLAIN + b"\n")
-        nothing = b"FAIL\t%d\treason=nothing was asked\n"
+        nothing = b"FAIL\t%d\treason=unexpected CONT: no request with this id waits for a response\n"
         self.assertEqual(transport.value(), nothing % 0 + b"OK\t1\t" + OK + nothing % 2)
 
     def test_dovecot_auth_shutdown_waits_only_for_password_checks_in_progress(self) -> None:

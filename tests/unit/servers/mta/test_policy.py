@@ -140,7 +140,7 @@ class PolicyTests(MtaServerCase):
     def test_policy_server_closes_the_connection_after_an_overlong_request(self) -> None:
         protocol, transport = self.connect()
         protocol.dataReceived(b"x" * 40_000)
-        self.assertIn(b"the question is too long", transport.value())
+        self.assertIn(b"the policy request is too long", transport.value())
         self.assertTrue(transport.disconnecting)
 
 

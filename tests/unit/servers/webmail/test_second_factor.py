@@ -218,7 +218,7 @@ class SecondFactorTests(SignInTestCase):
         self.patch(second_factors, "PASSKEYS_MAX", 1)
         self.send_password()
         self.assertEqual(self.add_passkey().status, 200)
-        self.assertIn("at most 1 passkeys", self.add_passkey().json["detail"])
+        self.assertIn("already has 1 passkeys", self.add_passkey().json["detail"])
         self.assertEqual(self.add_app().status, 200)
 
     def test_passkey_is_refused_on_a_page_without_tls(self) -> None:
@@ -229,7 +229,7 @@ class SecondFactorTests(SignInTestCase):
         self.patch(self, "_make_headers", lambda: headers)
         answer = SoftwarePasskey().answer(step["challenge"], origin=origin)
         refusal = self.send_step("prove", token=step["token"], passkey=answer, page=f"{origin}/")
-        self.assertIn("TLS", refusal.json["detail"])
+        self.assertIn("https://", refusal.json["detail"])
 
     def test_passkey_response_is_refused_if_replayed_or_signed_for_another_challenge_or_origin(self) -> None:
         passkey = SoftwarePasskey()

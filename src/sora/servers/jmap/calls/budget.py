@@ -43,7 +43,9 @@ class Allowance:
         """Count a cost. Raises `BudgetUsedUp`, and counts nothing then."""
         if amount > max(0, self.left):
             allowance_text = self._what.format(self._limit)
-            raise BudgetUsedUp(f"one request may {allowance_text} ({self._setting}); ask for less at a time")
+            raise BudgetUsedUp(
+                f"the request is too costly: it may {allowance_text} at most ({self._setting}); ask for less at a time"
+            )
         self.left -= amount
 
 
@@ -52,7 +54,7 @@ class AnswerAllowance(Allowance):
 
     def __init__(self, limit: int, hold_memory: Callable[[int, int], None]) -> None:
         """`hold_memory` takes the octets that were held, and those to hold now. It raises `Busy`."""
-        super().__init__(limit, "be answered with {} octets", "max_size_response")
+        super().__init__(limit, "be answered with {} bytes", "max_size_response")
         self._hold_memory = hold_memory
         self._held = 0
 
@@ -89,8 +91,8 @@ class RequestBudget:
         self, limits: JmapLimits, clock: IReactorTime, turns: AccountTurns, hold_memory: Callable[[int, int], None]
     ) -> None:
         """`hold_memory` is as for `AnswerAllowance`. The budget must be closed when the request ends."""
-        self._reading = Allowance(limits.max_size_read, "read {} octets of messages and blobs", "max_size_read")
-        self.storing = Allowance(limits.max_size_stored, "store {} octets", "max_size_stored")
+        self._reading = Allowance(limits.max_size_read, "read {} bytes of messages and blobs", "max_size_read")
+        self.storing = Allowance(limits.max_size_stored, "store {} bytes", "max_size_stored")
         self.answer = AnswerAllowance(limits.max_size_response, hold_memory)
         self._work = Allowance(limits.max_steps_in_request, "take {} steps", "max_steps_in_request")
         self._clock = clock

@@ -162,13 +162,19 @@ class SetResult:
 def check_set(context: JmapContext, command: SetObjects) -> None:
     """Raise `MethodError` if a /set changes too many objects."""
     if len(command.create) + len(command.update) + len(command.destroy) > context.services.limits.max_objects_in_set:
-        raise MethodError("requestTooLarge", f"more than {context.services.limits.max_objects_in_set} objects")
+        raise MethodError(
+            "requestTooLarge",
+            f"the call has more than {context.services.limits.max_objects_in_set} objects (maxObjectsInSet)",
+        )
 
 
 def check_create(context: JmapContext, objects: Mapping[str, Any]) -> None:
     """Raise `MethodError` if an import or a copy makes too many objects."""
     if len(objects) > context.services.limits.max_objects_in_set:
-        raise MethodError("requestTooLarge", f"more than {context.services.limits.max_objects_in_set} objects")
+        raise MethodError(
+            "requestTooLarge",
+            f"the call has more than {context.services.limits.max_objects_in_set} objects (maxObjectsInSet)",
+        )
 
 
 def check_state(view: AccountView, state: str | None) -> None:
@@ -177,7 +183,7 @@ def check_state(view: AccountView, state: str | None) -> None:
         return
     client_state = read_email_state(state, view.state_key)
     if client_state is None or any(part.positions != view.positions for part in client_state):
-        raise MethodError("stateMismatch", "the account has changed")
+        raise MethodError("stateMismatch", "the account has changed since the given state")
 
 
 async def find_old_state(
@@ -204,14 +210,17 @@ def choose_properties(names: Sequence[str] | None, known_names: Sequence[str]) -
         return existing
     unknown = [name for name in names if name not in existing]
     if unknown:
-        raise invalid_arguments(f"there is no property {unknown[0][:100]}", ["properties"])
+        raise invalid_arguments(f"unknown property {unknown[0][:100]}", ["properties"])
     return frozenset((*names, "id"))
 
 
 def check_count(context: JmapContext, ids: Collection[str]) -> None:
     """Raise `MethodError` if a /get asks for too many objects."""
     if len(ids) > context.services.limits.max_objects_in_get:
-        raise MethodError("requestTooLarge", f"more than {context.services.limits.max_objects_in_get} ids")
+        raise MethodError(
+            "requestTooLarge",
+            f"the call has more than {context.services.limits.max_objects_in_get} ids (maxObjectsInGet)",
+        )
 
 
 async def list_all_ids(context: JmapContext, kind: ObjectKind) -> list[str]:

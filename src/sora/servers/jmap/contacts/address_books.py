@@ -71,7 +71,10 @@ class _AddressBookSetter(ObjectSetter):
         while self.command.on_destroy_remove_contents and await contacts.remove_book_cards(context.account, book):
             context.progress.record_change()
         if not await contacts.remove_book(context.account, book):
-            raise SetError("addressBookHasContents", "the address book has cards")
+            raise SetError(
+                "addressBookHasContents",
+                "the address book is not empty: delete its cards first, or set onDestroyRemoveContents",
+            )
 
     async def finish(self) -> None:
         """Change the default address book if nothing has failed, and report each book whose `isDefault` changed."""
@@ -120,14 +123,14 @@ def _read_settings(value: JsonObject) -> AddressBookSettings:
     name, description = given.get("name"), given.get("description", "")
     sort_order, is_subscribed = given.get("sortOrder", 0), given.get("isSubscribed", True)
     if not isinstance(name, str) or not 0 < len(name.encode()) <= _NAME_MAX or "\0" in name:
-        raise invalid_properties(f"name is not a text of 1 to {_NAME_MAX} octets", "name")
+        raise invalid_properties(f"name is not a text of 1 to {_NAME_MAX} bytes", "name")
     if not isinstance(description, str) or len(description) > ADDRESS_BOOK_DESCRIPTION_MAX or "\0" in description:
         problem = f"description is not a text of up to {ADDRESS_BOOK_DESCRIPTION_MAX} characters"
         raise invalid_properties(problem, "description")
     if type(sort_order) is not int or not 0 <= sort_order < 2**31:
         raise invalid_properties(f"sortOrder is not a number from 0 to {2**31 - 1}", "sortOrder")
     if not isinstance(is_subscribed, bool):
-        raise invalid_properties("isSubscribed is neither true nor false", "isSubscribed")
+        raise invalid_properties("isSubscribed must be true or false", "isSubscribed")
     if given.get("shareWith", {}) != {}:
         raise SetError("forbidden", "address books cannot be shared")
     return AddressBookSettings(name, given.get("description"), sort_order, is_subscribed)

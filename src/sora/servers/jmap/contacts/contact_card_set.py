@@ -87,7 +87,9 @@ class CardSetter(ObjectSetter):
                 given = self.command.create[creation_id]
                 self.result.created[creation_id] = {"id": id, **list_changed_properties(given, card)}
             elif outcome is CardOutcome.UID_TAKEN:
-                self.result.not_created[creation_id] = SetError("alreadyExists", "a card has this uid", existingId=id)
+                self.result.not_created[creation_id] = SetError(
+                    "alreadyExists", "a card with this uid already exists", existingId=id
+                )
             else:
                 self.result.not_created[creation_id] = self._describe_refusal(outcome)
 
@@ -152,7 +154,9 @@ class CardSetter(ObjectSetter):
 
     def _read_book(self, value: Any) -> int:
         if not isinstance(value, dict) or len(value) != 1 or next(iter(value.values())) is not True:
-            raise invalid_properties("a card is in exactly one address book", "addressBookIds")
+            raise invalid_properties(
+                "addressBookIds must name exactly one address book, with the value true", "addressBookIds"
+            )
         book = parse_book_id(self.context.resolve_ids(list(value))[0])
         if book is None:
             raise self._describe_refusal(CardOutcome.NO_BOOK)
@@ -167,7 +171,7 @@ class CardSetter(ObjectSetter):
             data = await read_blob(self.context, self.context.resolve_ids([entry["blobId"]])[0])
             media_type = None if data is None else find_image_type(data)
             if data is None or media_type is None:
-                raise invalid_properties(f"the blob of media/{key} does not exist or is no image", "media")
+                raise invalid_properties(f"the blob of media/{key} does not exist or is not an image", "media")
             size += len(data)
             self._check_size(size)
             embedded[key] = {name: value for name, value in entry.items() if name != "blobId"} | {
@@ -179,7 +183,7 @@ class CardSetter(ObjectSetter):
     def _check_size(self, size: int) -> None:
         size_max = self.context.services.limits.max_size_contact
         if size > size_max:
-            raise SetError("tooLarge", f"a card has at most {size_max} octets (max_size_contact)")
+            raise SetError("tooLarge", f"the card has {size} bytes, but the limit is {size_max} (max_size_contact)")
 
     def _describe_refusal(self, outcome: CardOutcome) -> SetError:
         if outcome is CardOutcome.NO_BOOK:
@@ -187,8 +191,8 @@ class CardSetter(ObjectSetter):
         limits = self.context.services.limits
         return SetError(
             "overQuota",
-            f"an account has at most {limits.max_contacts} cards (max_contacts) "
-            f"with {limits.max_size_contacts} octets together (max_size_contacts)",
+            f"the account would have more than {limits.max_contacts} cards (max_contacts), "
+            f"or more than {limits.max_size_contacts} bytes of cards (max_size_contacts)",
         )
 
     def _write_now(self) -> str:

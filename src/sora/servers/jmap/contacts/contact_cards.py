@@ -41,7 +41,7 @@ class ContactCards(QueriedObjectType):
         names = None if command.properties is None else frozenset((*command.properties, "id"))
         async for batch in context.budget.iterate_batches(names or ()):
             if not all(map(is_property_name, batch)):
-                raise invalid_arguments("a card cannot have such a property", ["properties"])
+                raise invalid_arguments("properties has a name that is not valid for a card", ["properties"])
         ids = None if command.ids is None else context.resolve_ids(command.ids)
         check_count(context, ids or ())
         state = await self.read_state(context)
@@ -91,4 +91,4 @@ async def _iterate_cards(
 async def copy_cards(context: JmapContext, command: CopyEmails) -> JsonObject:
     """Answer ContactCard/copy, which always fails: a user has cards in only one account. Raises `MethodError`."""
     await context.enter_source_account(command.from_account_id, CONTACTS)
-    raise invalid_arguments("cards are copied between two different accounts", ["fromAccountId"])
+    raise invalid_arguments("fromAccountId must differ from accountId", ["fromAccountId"])

@@ -217,7 +217,10 @@ class _EmailCopier:
 async def copy_emails(context: JmapContext, command: CopyEmails) -> list[MethodCall]:
     """Answer Email/copy, and the Email/set that destroys the originals if the client asks for that."""
     if command.from_account_id == command.account_id:
-        raise invalid_arguments("within an account, change mailboxIds instead", ["fromAccountId"])
+        raise invalid_arguments(
+            "fromAccountId must differ from accountId: within an account, change mailboxIds with Email/set",
+            ["fromAccountId"],
+        )
     check_create(context, command.create)
     source = await context.enter_source_account(command.from_account_id)
     context.check_writable()

@@ -76,13 +76,13 @@ async def import_emails(context: JmapContext, command: ImportEmails) -> dict[str
         try:
             unknown = sorted(value.keys() - {"blobId", "mailboxIds", "keywords", "receivedAt"})
             if unknown:
-                raise invalid_properties(f"there is no property {unknown[0][:100]}", *unknown[:20])
+                raise invalid_properties(f"unknown property {unknown[0][:100]}", *unknown[:20])
             destination = read_destination(context, before, value)
             raw = await read_blob(context, context.resolve_ids([str(value.get("blobId"))])[0])
             if raw is None:
                 raise invalid_properties("there is no such blob", "blobId")
             if not _is_message(raw):
-                raise SetError("invalidEmail", "the blob is no message: it does not begin with header fields")
+                raise SetError("invalidEmail", "the blob is not a message: it does not begin with header fields")
             message, arrival = await context.services.run_parsing(_prepare_import, raw)
             arrival = destination.received_at or arrival
             await storer.store(creation_id, message, attrs.evolve(destination, received_at=arrival))

@@ -53,10 +53,13 @@ async def _build_message(context: JmapContext, value: Mapping[str, Any]) -> byte
         if size + email.text_size > context.services.limits.max_size_upload:
             break
     if size + email.text_size > context.services.limits.max_size_upload:
-        raise SetError("tooLarge", "the texts and attachments are too large")
+        raise SetError(
+            "tooLarge",
+            f"the texts and attachments are larger than {context.services.limits.max_size_upload} bytes together",
+        )
     missing = sorted(email.blob_uses.keys() - blobs.keys())
     if missing:
-        raise SetError("blobNotFound", "there are no such blobs", notFound=missing)
+        raise SetError("blobNotFound", "some blobs of the Email do not exist", notFound=missing)
     now = datetime.fromtimestamp(services.now(), UTC)
     message_id = f"{secrets.token_hex(16)}@{email.author_domain or context.user.address.rpartition('@')[2]}"
     # Large messages are written in the background.

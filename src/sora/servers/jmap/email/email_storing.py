@@ -48,7 +48,9 @@ class StoringTarget:
 def read_mailbox_ids(context: JmapContext, view: AccountView, value: Any) -> tuple[MailboxId, ...]:
     """Return the mailboxes of the property `mailboxIds`. Raises `SetError`."""
     if not isinstance(value, dict) or not all(isinstance(member, bool | None) for member in value.values()):
-        raise invalid_properties("mailboxIds is not a map from ids to true", "mailboxIds")
+        raise invalid_properties(
+            "mailboxIds must be an object with mailbox ids as keys and true as each value", "mailboxIds"
+        )
     mailbox_ids = []
     for id, is_wanted in value.items():
         number = parse_id(ObjectKind.MAILBOX, context.resolve_ids([str(id)])[0])
@@ -57,7 +59,7 @@ def read_mailbox_ids(context: JmapContext, view: AccountView, value: Any) -> tup
         if is_wanted and number is not None:
             mailbox_ids.append(MailboxId(number))
     if not mailbox_ids:
-        raise invalid_properties("an Email is in one mailbox at least", "mailboxIds")
+        raise invalid_properties("mailboxIds is empty: an Email must be in at least one mailbox", "mailboxIds")
     return tuple(dict.fromkeys(mailbox_ids))
 
 

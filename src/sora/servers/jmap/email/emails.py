@@ -250,7 +250,7 @@ class _MailboxDetails:
             if self._selection.body:
                 emails.append(_LocatedEmail(email, blob_id, located.traces[at], located.get_body_ref(at), self, uid))
         if len(emails) > 1 and sum(located.sizes) > BODIES_SIZE_MAX:
-            raise MethodError("requestTooLarge", f"the messages have more than {BODIES_SIZE_MAX} octets together")
+            raise MethodError("requestTooLarge", f"the messages have more than {BODIES_SIZE_MAX} bytes together")
         return emails
 
     async def add_header(self, uid: int, block: bytes) -> None:

@@ -88,7 +88,7 @@ class _MailboxSetter:
         before = await context.get_view()
         former_mailboxes = make_known_mailboxes(before)
         if command.if_in_state not in (None, write_mailbox_state(former_mailboxes)):
-            raise MethodError("stateMismatch", "the mailboxes have changed")
+            raise MethodError("stateMismatch", "the mailboxes have changed since the state in ifInState")
         pending = [
             _PendingChange(id, partial(self._create, id, value), result.not_created)
             for id, value in _sort_by_parents(command.create)
@@ -203,11 +203,13 @@ class _MailboxSetter:
     def _read_location(self, view: AccountView, name: Any, parent_id: Any) -> MailboxLocation:
         """Return the location that the properties `name` and `parentId` give. Raises `SetError`."""
         if not isinstance(name, str) or not name or SEPARATOR in name:
-            raise invalid_properties(f"a mailbox needs a name without {SEPARATOR}", "name")
+            raise invalid_properties(
+                f"name must be a string that is not empty and does not contain {SEPARATOR}", "name"
+            )
         try:
             return MailboxLocation(None if parent_id is None else self._find_mailbox(view, parent_id).row.id, name)
         except SetError:
-            raise invalid_properties("there is no such parent", "parentId") from None
+            raise invalid_properties("the parent mailbox does not exist", "parentId") from None
 
     def _find_mailbox(self, view: AccountView, id: Any) -> MailboxView:
         number = parse_id(ObjectKind.MAILBOX, self._context.resolve_id(id)) if isinstance(id, str) else None
@@ -297,7 +299,7 @@ def _sort_by_parents(create: Mapping[str, dict[str, Any]]) -> list[tuple[str, di
 def _read_new_role(view: AccountView, box: MailboxView, role: Any) -> str | None:
     """Return the special use for a mailbox that changes its role. Raises `SetError`."""
     if "inbox" in (role, get_role(box.row)):
-        raise invalid_properties("the inbox stays what it is", "role")
+        raise invalid_properties("the role inbox cannot be removed, or given to another mailbox", "role")
     if view.is_shared:
         raise SetError("forbidden", "only the owner of a mailbox can give it a role")
     return _read_role(role)
@@ -320,7 +322,7 @@ def _read_sort_order(value: Any) -> int | None:
 
 def _read_boolean(value: Mapping[str, Any], name: str, *, default: bool = False) -> bool:
     if not isinstance(value.get(name, default), bool):
-        raise invalid_properties(f"{name} is neither true nor false", name)
+        raise invalid_properties(f"{name} must be true or false", name)
     return bool(value.get(name, default))
 
 

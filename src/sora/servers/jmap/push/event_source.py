@@ -38,7 +38,7 @@ def read_event_options(query: str) -> EventOptions:
     parameters = {name: values[-1] for name, values in parse_qs(query).items()}
     types, ping = parameters.get("types", "*"), parameters.get("ping", "0")
     if parameters.get("closeafter", "no") not in ("no", "state"):
-        raise RequestProblem(HTTPStatus.BAD_REQUEST, "closeafter is neither 'no' nor 'state'")
+        raise RequestProblem(HTTPStatus.BAD_REQUEST, "closeafter must be 'no' or 'state'")
     if not (ping.isascii() and ping.isdecimal() and len(ping) < len(str(2**63))):
         raise RequestProblem(HTTPStatus.BAD_REQUEST, "ping is not a number of seconds")
     type_names = None if types == "*" else frozenset(types.split(","))

@@ -49,11 +49,13 @@ def make_handshake(request: HttpRequestData, *, is_origin_allowed: bool) -> list
         raise RequestProblem(HTTPStatus.UPGRADE_REQUIRED, detail, headers=[upgrade])
     if headers.get("sec-websocket-version") != VERSION:
         version = (b"sec-websocket-version", VERSION.encode())
-        raise RequestProblem(HTTPStatus.UPGRADE_REQUIRED, "the version of WebSocket is 13", headers=[version])
+        raise RequestProblem(
+            HTTPStatus.UPGRADE_REQUIRED, "unsupported Sec-WebSocket-Version: it must be 13", headers=[version]
+        )
     origin = headers.get("origin", "")
     if origin and not is_origin_allowed and urlsplit(origin).netloc.lower() != headers.get("host", "").lower():
         # Browsers add remembered passwords to requests of any page (RFC 6455 10.2).
-        raise RequestProblem(HTTPStatus.FORBIDDEN, "allowed_origins does not have the origin of this page")
+        raise RequestProblem(HTTPStatus.FORBIDDEN, "the origin of this page is not in allowed_origins")
     try:
         accept = make_accept_value(headers.get("sec-websocket-key", ""))
     except InvalidKey as error:

@@ -36,7 +36,7 @@ def _show_forward(context: JmapContext, forward: OwnForward) -> JsonObject:
 
 def _parse_targets(texts: tuple[str, ...]) -> list[str]:
     if len(texts) > FORWARD_TARGETS_CEILING:
-        raise invalid_arguments("there are too many targets", ["targets"])
+        raise invalid_arguments(f"the forward has more than {FORWARD_TARGETS_CEILING} targets", ["targets"])
     targets = []
     for text in texts:
         try:

@@ -40,7 +40,7 @@ class VacationResponses(ObjectType):
 
     async def create_object(self, context: JmapContext, value: JsonObject) -> JsonObject:
         """Refuse: there is always one. Raises `SetError`."""
-        raise SetError("singleton", "there is always one vacation response, and no other")
+        raise SetError("singleton", 'a vacation response cannot be created: update the one with the id "singleton"')
 
     async def update_object(self, context: JmapContext, before: JsonObject, target: JsonObject) -> JsonObject:
         """Set the reply. Properties that the client does not name stay unchanged. Raises `SetError`, `SoraError`."""
@@ -54,7 +54,7 @@ class VacationResponses(ObjectType):
 
     async def destroy_object(self, context: JmapContext, before: JsonObject) -> None:
         """Refuse: there is always one. Raises `SetError`."""
-        raise SetError("singleton", "the vacation response can only be disabled")
+        raise SetError("singleton", "the vacation response cannot be destroyed: set isEnabled to false")
 
 
 def _show_vacation(vacation: VacationRow) -> JsonObject:
@@ -69,7 +69,7 @@ def _show_vacation(vacation: VacationRow) -> JsonObject:
 def _read_vacation(value: JsonObject) -> dict[str, Any]:
     """Return the attributes of the reply that properties describe. Raises `SetError`."""
     if not isinstance(value["isEnabled"], bool | None):
-        raise invalid_properties("isEnabled is neither true nor false", "isEnabled")
+        raise invalid_properties("isEnabled must be true or false", "isEnabled")
     attributes: dict[str, Any] = {"enabled": bool(value["isEnabled"])}
     for name, (attribute, length_max) in _TEXTS.items():
         text = value[name] or ""

@@ -72,7 +72,9 @@ async def _check_room(context: JmapContext, id: str | None, settings: IdentitySe
     sizes: dict[str | None, int] = {identity.id: _measure_settings(identity.settings) for identity in identities}
     growth = _measure_settings(settings) - sizes.get(id, 0)
     if growth > 0 and sum(sizes.values()) + growth > JMAP_IDENTITIES_SIZE_MAX:
-        raise SetError("overQuota", f"all identities together have at most {JMAP_IDENTITIES_SIZE_MAX} characters")
+        raise SetError(
+            "overQuota", f"the identities would have more than {JMAP_IDENTITIES_SIZE_MAX} characters together"
+        )
 
 
 def _measure_settings(settings: IdentitySettings) -> int:

@@ -73,7 +73,7 @@ class SendReceipts:
 async def send_receipts(context: JmapContext, command: SendReceipts) -> list[MethodCall]:
     """Answer MDN/send, and the Email/set that marks the messages."""
     if MAIL not in context.using:
-        raise MethodError("unknownMethod", "MDN/send needs the capability of mail as well")
+        raise MethodError("unknownMethod", "MDN/send also needs urn:ietf:params:jmap:mail in 'using'")
     check_create(context, command.send)
     identity, before = await find_identity(context, {"identityId": command.identity_id}), await context.get_view()
     result, patches = SetResult(context.progress), dict[str, dict[str, Any]]()
@@ -81,7 +81,9 @@ async def send_receipts(context: JmapContext, command: SendReceipts) -> list[Met
         patch = command.on_success_update_email.get(f"#{creation_id}", {})
         try:
             if not _sets_keyword(patch):
-                raise invalid_properties(f"onSuccessUpdateEmail does not set {SENT_KEYWORD}", "onSuccessUpdateEmail")
+                raise invalid_properties(
+                    f"onSuccessUpdateEmail must set the keyword {SENT_KEYWORD}", "onSuccessUpdateEmail"
+                )
             result.created[creation_id] = await _send_receipt(context, identity, value)
         except SetError as error:
             result.not_created[creation_id] = error
@@ -158,9 +160,9 @@ async def _send_receipt(context: JmapContext, identity: StoredIdentity, value: M
 def _read_askers(message: ScriptMessage) -> list[str]:
     """Return the valid addresses that a message asks to notify, as SMTP writes them (RFC 8098 2). Raises `SetError`."""
     if any(map(_IS_NOTIFICATION.search, message.get_texts("content-type"))):
-        raise SetError("notFound", "the message is a notification itself, and gets none")
+        raise SetError("notFound", "the message is a notification itself, so no receipt is sent for it")
     if any(map(_HAS_REQUIRED_OPTION.search, message.get_texts("disposition-notification-options"))):
-        raise SetError("notFound", "the sender requires a kind of notification that this server cannot write")
+        raise SetError("notFound", "the sender requires notification options that this server does not support")
     # A client shows the user only the last field of a name (RFC 8621 4.1.3), so the others have no consent.
     [*_, field] = b"", *message.get_raw_values("disposition-notification-to")
     askers = []
@@ -175,7 +177,9 @@ def _read_askers(message: ScriptMessage) -> list[str]:
 async def _queue_receipt(context: JmapContext, email: int, askers: list[str], written: bytes) -> None:
     """Queue a notification for those who have not had one about an Email. Raises `SetError`."""
     if len(written) * len(askers) > limits.QUEUED_HEADS_MAX:
-        raise SetError("tooLarge", f"the receipts for one message have at most {limits.QUEUED_HEADS_MAX} octets")
+        raise SetError(
+            "tooLarge", f"the receipts for this message would have more than {limits.QUEUED_HEADS_MAX} bytes together"
+        )
     context.budget.storing.spend(len(written) * len(askers))
     receipts = [
         NewOutgoing(
@@ -205,7 +209,7 @@ def _check_receipt(value: Mapping[str, Any]) -> None:
         if not isinstance(value.get(name), str | None):
             raise invalid_properties(f"{name} is not a string", name)
     if not isinstance(value.get("includeOriginalMessage"), bool | None):
-        raise invalid_properties("includeOriginalMessage is neither true nor false", "includeOriginalMessage")
+        raise invalid_properties("includeOriginalMessage must be true or false", "includeOriginalMessage")
     modes = {"actionMode": ACTION_MODES, "sendingMode": SENDING_MODES, "type": DISPOSITION_TYPES}
     disposition = value.get("disposition")
     if not isinstance(disposition, dict) or any(
@@ -220,7 +224,7 @@ def _check_receipt(value: Mapping[str, Any]) -> None:
         raise invalid_properties("extensionFields is not a map from names to texts", "extensionFields")
     fields = [*(value.get(name) or "" for name in _TEXTS if name != "textBody"), *extensions, *extensions.values()]
     if sum(map(len, fields)) > _FIELDS_SIZE_MAX:
-        raise SetError("tooLarge", f"the fields of a receipt have at most {_FIELDS_SIZE_MAX} characters")
+        raise SetError("tooLarge", f"the fields of the receipt have more than {_FIELDS_SIZE_MAX} characters")
 
 
 async def _read_email(context: JmapContext, id: Any) -> tuple[int, bytes]:

@@ -87,7 +87,9 @@ async def _plan_and_send(
     now, sending = datetime.fromtimestamp(context.services.now(), UTC), context.services.sending
     delay = envelope.find_delay(now, default=min(sending.undo_delay, sending.max_delay))
     if delay > sending.max_delay:
-        raise invalid_properties(f"a message can be held back for {sending.max_delay:.0f} seconds", "envelope")
+        raise invalid_properties(
+            f"the delay is too long: a message can be held back for at most {sending.max_delay:.0f} seconds", "envelope"
+        )
     box, index = copies[0]
     email, thread = EmailId(box.columns.emails[index]), ThreadId(box.columns.threads[index])
     filing = await _plan_filing(context, email, copies, patch, is_removed=is_removed)
@@ -174,7 +176,9 @@ async def _read_header(context: JmapContext, copy: EmailCopy) -> tuple[BodyRef, 
             continue
         if row.ref.size > context.services.limits.max_size_upload:
             size_max = context.services.limits.max_size_upload
-            raise SetError("tooLarge", f"a message has at most {size_max} octets", maxSize=size_max)
+            raise SetError(
+                "tooLarge", f"the message has {row.ref.size} bytes, but the limit is {size_max}", maxSize=size_max
+            )
         block = row.header
         if block is None:
             # Only long headers are not stored by themselves.
@@ -189,7 +193,7 @@ def _check_queued_head(context: JmapContext, header: SentHeader, recipients: int
     """Raise `SetError` if the queue would have to store too much of a header, which it does for each recipient."""
     size_max = min(limits.QUEUED_HEAD_MAX, limits.QUEUED_HEADS_MAX // recipients)
     if len(header.octets) > size_max:
-        text = f"for {recipients} recipients, the header may have at most {size_max} octets before its Bcc field"
+        text = f"for {recipients} recipients, the header may have at most {size_max} bytes before its Bcc field"
         raise SetError("invalidEmail", text, properties=["bcc"])
     context.budget.storing.spend(len(header.octets) * recipients)
 
@@ -288,10 +292,10 @@ async def _make_envelope(
     if foreign := originators.addresses - own:
         raise SetError("forbiddenFrom", f"{min(foreign)[:300]} is not an address of this account")
     if not mail_from.email:
-        raise SetError("forbiddenMailFrom", "mailFrom needs an address of this account")
+        raise SetError("forbiddenMailFrom", "mailFrom is empty: it must be an address of this account")
     try:
         if mail_from.email not in own:
-            raise AddressInvalid("it belongs to somebody else")
+            raise AddressInvalid("it is not an address of this account")
         sender = write_envelope_address(mail_from.email)
     except AddressInvalid as error:
         raise SetError("forbiddenMailFrom", f"{mail_from.email[:300]} cannot be the sender: {error}") from None

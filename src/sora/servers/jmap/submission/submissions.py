@@ -76,7 +76,7 @@ class Submissions(QueriedObjectType):
     async def update_object(self, context: JmapContext, before: JsonObject, target: JsonObject) -> JsonObject:
         """Cancel a message that was not sent yet. Raises `SetError`."""
         if target["undoStatus"] != SubmissionStatus.CANCELED.value:
-            raise invalid_properties("undoStatus can only become canceled", "undoStatus")
+            raise invalid_properties('undoStatus can only be set to "canceled"', "undoStatus")
         number = parse_id(ObjectKind.SUBMISSION, before["id"]) or 0
         if not await context.services.submissions.cancel(context.account, number):
             raise SetError("cannotUnsend", "the message was sent already")

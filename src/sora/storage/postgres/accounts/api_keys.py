@@ -123,7 +123,7 @@ class PostgresApiKeys(SqlStore):
             )
             for was, status, answer in await self._database.fetch(_EARLIER, among):
                 return EarlierCall(bytes(was), status, None if answer is None else bytes(answer))
-        raise Busy("the same call is made by others at this moment")
+        raise Busy("another call with this Idempotency-Key is running at this moment")
 
     @returns_deferred
     async def end_call(self, id: int, status: int, answer: bytes | None, *, repeatable: bool) -> None:

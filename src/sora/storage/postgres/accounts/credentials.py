@@ -73,7 +73,7 @@ class PostgresCredentials(SqlStore):
         if not rows:
             raise NoSuchAccount("the account does not exist")
         if rows[0][0] is None:
-            raise LimitReached(f"an account has at most {count_max} passwords")
+            raise LimitReached(f"the account already has {count_max} passwords, which is the limit")
         return int(rows[0][0])
 
     @returns_deferred

@@ -162,7 +162,7 @@ class PostgresScripts(SqlStore):
                 mailboxes=_list_changed_ids(account),
             )
         except psycopg2.errors.UniqueViolation:
-            raise ScriptExists(f"there is a script {new!r} already") from None
+            raise ScriptExists(f"a script named {new!r} already exists") from None
         if not rows:
             raise NoSuchScript(f"there is no script {old!r}")
 
@@ -175,7 +175,7 @@ class PostgresScripts(SqlStore):
         if not was_there:
             raise NoSuchScript(f"there is no script {name!r}")
         if not is_deleted:
-            raise ScriptActive(f"the script {name!r} is active")
+            raise ScriptActive(f"the script {name!r} is active: deactivate it before you delete it")
 
     @returns_deferred
     async def activate(self, account: AccountId, name: str | None) -> None:

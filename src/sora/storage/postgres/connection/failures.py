@@ -124,13 +124,13 @@ def translate_error(error: BaseException, *, changes: bool) -> BaseException:
     if code in ERRORS_BY_SQLSTATE:
         return ERRORS_BY_SQLSTATE[code](_find_message(error))
     if code in _BUSY or classify_failure(error) is StatementFailure.REPEAT:
-        return errors.Busy("the database did not get to it in time")
+        return errors.Busy("the database is busy, try again later")
     if code == _READ_ONLY:
-        return errors.StorageFull("the database takes no changes now")
+        return errors.StorageFull("the database is read-only at the moment")
     if code in _FULL:
         return errors.StorageFull("the database has no room left")
     if code[:2] in _AWAY_CLASSES or code in ("26000", "42P05"):
-        return errors.DatabaseUnavailable("the database cannot do its work")
+        return errors.DatabaseUnavailable("the database is unavailable, try again later")
     return error
 
 

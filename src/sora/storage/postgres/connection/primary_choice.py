@@ -122,5 +122,5 @@ def _find_objection(
     if server.system != in_use and any(
         other.system == in_use and (other.is_writable or not other.is_primary) for other in servers
     ):
-        return "the server is no copy of the database in use: its system identifier differs"
+        return "the server is not a copy of the database in use: its system identifier differs"
     return ""

@@ -48,7 +48,7 @@ class PostgresUploadedBlobs(SqlStore):
             **make_field_parameters(blob),
         }
         if not await self._database.change(_ADD, values, mailboxes=()):
-            raise LimitReached(f"the account has uploaded more than {size_max} octets that it has not used yet")
+            raise LimitReached(f"the account has uploaded more than {size_max} bytes that it has not used yet")
 
     @returns_deferred
     async def remove(self, account: AccountId, id: str) -> None:

@@ -41,7 +41,7 @@ class PostgresLeases(SqlStore):
         if not await self._database.change(
             _KEEP, {"name": name, "turn": turn, "seconds": float(seconds)}, mailboxes=()
         ):
-            raise LeaseLost("another node does it now")
+            raise LeaseLost("another node has taken over this job")
 
     @returns_deferred
     async def release(self, name: str, turn: int) -> None:

@@ -145,7 +145,7 @@ class BodyRowCopier:
         """Copy the octets of those bodies that the target lacks."""
         rows = await self._source.fetch(_DESCRIBE, {"ids": format_integers(ids)})
         if len(rows) < len(ids):
-            raise Busy("a body was collected while it was copied")
+            raise Busy("the clean-up deleted a body while it was being copied")
         bodies = [SourceBody(make_body_ref(body), scope) for *body, scope in rows]
         present: dict[int, int] = dict(await self._target.fetch(_MATCH.format(lock=""), _make_match_values(bodies)))
         missing = [body for body in bodies if body.ref.id not in present]
@@ -156,7 +156,7 @@ class BodyRowCopier:
         if carried.objects:
             objects = {"objects": list(carried.objects)}
             if len(await transaction.fetch(_LOCK_ANNOUNCED, objects)) < len(carried.objects):
-                raise Busy("copied objects were collected before they were recorded")
+                raise Busy("the clean-up deleted copied objects before they were recorded")
             for group in group_bodies([body for body in carried.bodies if body.ref.id in carried.new_keys]):
                 await self._insert_bodies(transaction, {body.ref.id: carried.new_keys[body.ref.id] for body in group})
             await transaction.fetch(_KEEP_USED, objects)
@@ -164,7 +164,7 @@ class BodyRowCopier:
             await transaction.fetch(_MATCH.format(lock="FOR KEY SHARE"), _make_match_values(carried.bodies))
         )
         if len(ids) < len(carried.bodies):
-            raise Busy("a body was collected while it was copied")
+            raise Busy("the clean-up deleted a body while it was being copied")
         await transaction.fetch(_PARDON, {"ids": format_integers(ids.values())})
         return ids
 

@@ -26,7 +26,7 @@ class BusyDatabase:
     """A database whose queries time out."""
 
     def fetch(self, *_: object) -> Any:
-        return fail(Busy("the database did not get to it in time"))
+        return fail(Busy("the database is busy, try again later"))
 
 
 class StatementTests(unittest.SynchronousTestCase):
