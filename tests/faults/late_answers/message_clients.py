@@ -4,6 +4,7 @@ An everyday mix of commands seldom lets two changes of one message meet.
 """
 
 import re
+from collections import deque
 from contextlib import closing
 from random import Random
 from typing import Any, Final
@@ -16,6 +17,8 @@ from tests.faults.late_answers.installation import PASSWORD, DelayedInstallation
 from tests.support.blocking_clients import BlockingImapClient, BlockingJmapClient, LineClient, expect, make_basic_header
 
 _MESSAGES_WANTED: Final = 3
+_DIALOG_LINES: Final = 40
+"""The last commands and responses that a failure shows."""
 _JMAP_KEYWORDS: Final = {"\\Seen": "$seen", "\\Flagged": "$flagged", "work": "work"}
 """The flags that clients set and remove, with their names in JMAP."""
 _USING: Final = ["urn:ietf:params:jmap:core", "urn:ietf:params:jmap:mail"]
@@ -41,9 +44,13 @@ class CachingImapClient:
     def __init__(self, imap: BlockingImapClient, *first_commands: str, prefix: str = "") -> None:
         """`prefix` precedes the names of the mailboxes for a guest, who has a \\Seen flag of his own."""
         self._imap, self._prefix = imap, prefix
+        self._dialog: deque[str] = deque(maxlen=_DIALOG_LINES)
         self._messages: list[_CachedMessage] = []
         self._modseq = 0
         """The greatest MODSEQ in a response; 0 without CONDSTORE."""
+        self._added: frozenset[str] = frozenset()
+        self._removed: frozenset[str] = frozenset()
+        """The flags of the last STORE."""
         for command in (*first_commands, f'SELECT "{prefix}INBOX"'):
             self._run(command)
 
@@ -68,17 +75,20 @@ class CachingImapClient:
     def _store(self, message: _CachedMessage, item: str, flag: str) -> None:
         """Turn a flag round."""
         assert message.flags is not None
+        self._added, self._removed = frozenset({flag}) - message.flags, message.flags & {flag}
         message.flags ^= {flag}
         self._run(f"UID STORE {message.uid} {'+' if flag in message.flags else '-'}{item} ({flag})")
 
     def _run(self, command: str, literal: bytes | None = None) -> None:
         """Send a command, and fetch the messages that it announces."""
+        self._dialog.append(command)
         self._read_responses(self._imap.run(command, literal))
         while new := [number for number, message in enumerate(self._messages, 1) if None in attrs.astuple(message)]:
             self._read_responses(self._imap.run(f"FETCH {new[0]}:{new[-1]} (UID FLAGS)"))
 
     def _read_responses(self, lines: list[bytes]) -> None:
         for line in map(bytes.decode, lines):
+            self._dialog.append(line.rstrip())
             match line.split():
                 case ["*", "BYE", *_]:
                     expect(False, f"IMAP ends a session: {line}")
@@ -100,6 +110,9 @@ class CachingImapClient:
             message.uid = int(uid[1])
         if flags := re.search(r"FLAGS \((.*?)\)", line):
             message.flags = frozenset(flags[1].split()) - {"\\Recent"}
+        elif message.flags is not None:
+            # This confirms a silent STORE. NOTIFY may have sent older flags while the command was on its way.
+            message.flags = (message.flags | self._added) - self._removed
         if modseq := re.search(r"MODSEQ \((\d+)", line):
             self._modseq = max(self._modseq, int(modseq[1]))
 
@@ -108,7 +121,8 @@ class CachingImapClient:
         private = {"\\Seen"} if self._prefix else set()
         cached = [(message.uid, (message.flags or frozenset()) - private) for message in self._messages]
         wanted = [(message.uid, message.flags - private) for message in _select_inbox(stored)]
-        expect(cached == wanted, f"the cache of an IMAP client is wrong: {cached}, not {wanted}")
+        problem = f"the cache of an IMAP client is wrong: {cached}, not {wanted}"
+        expect(cached == wanted, "\n".join([problem, *self._dialog]))
 
 
 class CachingPop3Client:
