@@ -35,6 +35,7 @@ _QUICK_SIZES = BenchmarkSizes(
     searched_account=5_000,
     clicked_inbox=5_000,
     select_again_mailbox=20_000,
+    growing_mailbox=20_000,
     large_mailbox=20_000,
     idle_sessions=1_000,
     repetitions=5,

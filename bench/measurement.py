@@ -42,6 +42,7 @@ class BenchmarkSizes:
     big_mailbox: int = 10_000
     bulk_mailbox: int = 1_000
     select_again_mailbox: int = 100_000
+    growing_mailbox: int = 100_000
     large_mailbox: int = 500_000
     searched_account: int = 50_000
     clicked_inbox: int = 100_000

@@ -19,7 +19,7 @@ from bench.scripts import make_command
 from bench.servers.sora import SoraServer
 from bench.workloads.users import LARGE_MAILBOX_USER, PING_USER
 
-_INBOX_SIZE = 1_000
+INBOX_SIZE = 1_000
 _COPY_SIZE_MAX = 20_000
 _PING_INTERVAL = 0.005
 _SLOW_PING = 0.05
@@ -90,9 +90,9 @@ def _measure_command(measurement: Measurement, command: LargeMailboxCommand) -> 
     message_count = measurement.sizes.large_mailbox
     if isinstance(server, SoraServer):
         server.set_workers(1)
-    measurement.fill_inboxes([LARGE_MAILBOX_USER, PING_USER], _INBOX_SIZE)
+    measurement.fill_inboxes([LARGE_MAILBOX_USER, PING_USER], INBOX_SIZE)
     (connection,) = measurement.open_imap(first_user=LARGE_MAILBOX_USER, mailbox="INBOX")
-    _fill_large_mailbox(measurement, connection)
+    copy_inbox(measurement, connection, "large", message_count)
     if command.needs_restart:
         measurement.close_connections()
         server.restart()
@@ -137,17 +137,17 @@ def _measure_command(measurement: Measurement, command: LargeMailboxCommand) -> 
     values["octets a message after"] = max(0, memory.measure()) / message_count
 
 
-def _fill_large_mailbox(measurement: Measurement, connection: ScriptedConnection) -> None:
-    """Create the mailbox `large` from copies of the selected inbox and then of itself, unless the server has it."""
-    if "large" in measurement.server.prepared:
+def copy_inbox(measurement: Measurement, connection: ScriptedConnection, mailbox: str, message_count: int) -> None:
+    """Create a mailbox from copies of the selected inbox and then of itself, unless the server has it."""
+    if mailbox in measurement.server.prepared:
         return
-    size, wanted = _INBOX_SIZE, measurement.sizes.large_mailbox
-    measurement.run_commands(connection, "CREATE large", f"COPY 1:{size} large", "SELECT large")
-    while size < wanted:
-        copied = min(size, wanted - size, _COPY_SIZE_MAX)
-        measurement.run_commands(connection, f"COPY 1:{copied} large", "NOOP")
+    size = INBOX_SIZE
+    measurement.run_commands(connection, f"CREATE {mailbox}", f"COPY 1:{size} {mailbox}", f"SELECT {mailbox}")
+    while size < message_count:
+        copied = min(size, message_count - size, _COPY_SIZE_MAX)
+        measurement.run_commands(connection, f"COPY 1:{copied} {mailbox}", "NOOP")
         size += copied
-    measurement.server.prepared.add("large")
+    measurement.server.prepared.add(mailbox)
     measurement.wait_for_background_work()
 
 

@@ -1,4 +1,4 @@
-"""SEARCH, SORT and THREAD of the big mailbox: repeatedly, and for the first time in a mailbox.
+"""SEARCH, SORT and THREAD of the big mailbox: repeatedly, for the first time in a mailbox, and while mail arrives.
 
 The text of TEXT and BODY changes with each command, so that no server can answer these with an earlier result.
 """
@@ -12,14 +12,17 @@ import attrs
 
 from bench.driver import Step
 from bench.measurement import Measurement
-from bench.messages import DATE_INTERVAL, FIRST_DATE, NAMES, WORDS
-from bench.scripts import make_command
-from bench.workloads.users import BIG_MAILBOX_USER
+from bench.messages import DATE_INTERVAL, FIRST_DATE, NAMES, WORDS, make_message
+from bench.scripts import make_append, make_command
+from bench.workloads.large_mailbox import INBOX_SIZE, copy_inbox
+from bench.workloads.users import BIG_MAILBOX_USER, LARGE_MAILBOX_USER
 
 _INDEX_DELAY = 6.0
 """Seconds until sora notices that a mailbox needs a text index. During the indexing it is not quiet."""
 _FIRST_SEARCH_COUNT = 3
 """The number of new mailboxes that are searched in each round."""
+_ARRIVAL_COUNT = 10
+"""The messages that arrive in each round, each followed by one search."""
 _numbers = itertools.count(1)
 
 
@@ -111,3 +114,24 @@ def search_flags(measurement: Measurement) -> None:
     measurement.fill_inboxes([BIG_MAILBOX_USER], measurement.sizes.big_mailbox)
     (connection,) = measurement.open_imap(first_user=BIG_MAILBOX_USER, mailbox="INBOX")
     measurement.measure_steps(connection, map(make_command, itertools.repeat("SEARCH UNSEEN NOT FLAGGED")))
+
+
+ARRIVAL_QUERIES: dict[str, Callable[[int], str]] = {
+    "unseen": lambda _: "UID SEARCH UNSEEN",
+    "from": lambda number: f"UID SEARCH FROM nobody{number}",
+}
+"""Searches by the ends of their workload names, made from a number that is new each time."""
+
+
+def search_while_mail_arrives(measurement: Measurement, *, name: str) -> None:
+    """Search a large folder of read mail after each message that another connection has added."""
+    measurement.fill_inboxes([LARGE_MAILBOX_USER], INBOX_SIZE)
+    (searching,), (adding,) = (measurement.open_imap(first_user=LARGE_MAILBOX_USER, mailbox="INBOX") for _ in range(2))
+    copy_inbox(measurement, searching, "growing", measurement.sizes.growing_mailbox)
+    make_text = ARRIVAL_QUERIES[name]
+    first_searches = [make_text(next(_numbers)) for _ in range(2)]
+    measurement.run_commands(searching, "SELECT growing", "STORE 1:* +FLAGS.SILENT (\\Seen)", *first_searches)
+    measurement.wait_for_background_work()
+    for number in itertools.islice(_numbers, _ARRIVAL_COUNT):
+        measurement.run_script(adding, make_append("growing", make_message(number, 2048)))
+        measurement.measure([(searching, [[make_command(make_text(number))]])])

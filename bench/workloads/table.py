@@ -15,7 +15,14 @@ from bench.workloads.fetches import fetch_mailbox, fetch_new_mailbox, select_aga
 from bench.workloads.idle import hold_idle_sessions, notify_listeners
 from bench.workloads.large_mailbox import COMMANDS, run_on_large_mailbox
 from bench.workloads.mixed import mix_reads_and_changes
-from bench.workloads.searches import QUERIES, search_flags, search_new_mailboxes, search_repeatedly
+from bench.workloads.searches import (
+    ARRIVAL_QUERIES,
+    QUERIES,
+    search_flags,
+    search_new_mailboxes,
+    search_repeatedly,
+    search_while_mail_arrives,
+)
 from bench.workloads.sessions import (
     fetch_with_pop3,
     reconnect_phones,
@@ -100,6 +107,10 @@ WORKLOADS: dict[str, Workload] = {
             "command", partial(search_repeatedly, name=name), is_repeated=True, uses_text_index=query.uses_index
         )
         for name, query in QUERIES.items()
+    },
+    **{
+        f"search-arriving-{name}": Workload("command", partial(search_while_mail_arrives, name=name))
+        for name in ARRIVAL_QUERIES
     },
     "append": Workload("message", append),
     "append-1": Workload("message", partial(append, connection_count=1)),
