@@ -108,7 +108,10 @@ class ServerAccess(NamedTuple):
         """Return the subjects by mailbox, UIDVALIDITY and UID, as a client keeps them."""
         subjects = {}
         for name in self.list_names(client):
-            [validity] = re.findall(rb"UIDVALIDITY (\d+)", b"".join(client.run(f"EXAMINE {self.quote_name(name)}")))
+            if not client.ask_imap(examine := f"EXAMINE {self.quote_name(name)}").ok:
+                # Dovecot can list a parent that does not exist.
+                continue
+            [validity] = re.findall(rb"UIDVALIDITY (\d+)", b"".join(client.run(examine)))
             answer = b"".join(client.run("UID FETCH 1:* (BODY.PEEK[HEADER.FIELDS (SUBJECT)])"))
             for uid, subject in re.findall(rb"(?s)UID (\d+).*?Subject: (.*?)\r", answer):
                 subjects[name, int(validity), int(uid)] = subject
