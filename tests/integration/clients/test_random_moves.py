@@ -89,6 +89,9 @@ class ServerAccess(NamedTuple):
     def list_names(self, client: BlockingImapClient, command: str = "LIST") -> list[str]:
         lines = [line.decode() for line in client.run(f'{command} "" *') if line.startswith(b"* L")]
         names = [line.split('" ', 1)[1].strip('"') for line in lines if "\\Noselect" not in line]
+        if command == "LIST":
+            # Dovecot can list a parent that does not exist.
+            names = [name for name in names if client.ask_imap(f'STATUS "{name}" (MESSAGES)').ok]
         return sorted(
             name.removeprefix(self.prefix).replace(self.separator, "/") for name in names if "Other" not in name
         )
@@ -108,10 +111,7 @@ class ServerAccess(NamedTuple):
         """Return the subjects by mailbox, UIDVALIDITY and UID, as a client keeps them."""
         subjects = {}
         for name in self.list_names(client):
-            if not client.ask_imap(examine := f"EXAMINE {self.quote_name(name)}").ok:
-                # Dovecot can list a parent that does not exist.
-                continue
-            [validity] = re.findall(rb"UIDVALIDITY (\d+)", b"".join(client.run(examine)))
+            [validity] = re.findall(rb"UIDVALIDITY (\d+)", b"".join(client.run(f"EXAMINE {self.quote_name(name)}")))
             answer = b"".join(client.run("UID FETCH 1:* (BODY.PEEK[HEADER.FIELDS (SUBJECT)])"))
             for uid, subject in re.findall(rb"(?s)UID (\d+).*?Subject: (.*?)\r", answer):
                 subjects[name, int(validity), int(uid)] = subject
