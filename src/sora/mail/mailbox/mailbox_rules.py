@@ -93,6 +93,23 @@ async def restore_default_use(mailboxes: "MailboxStore", account: AccountId, nam
                 await mailboxes.set_special_use(created.id, use)
 
 
+@asynccontextmanager
+async def restore_use_after_rename(
+    mailboxes: "MailboxStore", account: AccountId, old: str, new: str
+) -> AsyncIterator[None]:
+    """Do as `restore_default_use` for the new parents of a renamed mailbox, and for one that returns from Trash.
+
+    Other mailboxes get no use by a new name: the mail of a new Trash or Junk may expire.
+    """
+    name = new.rpartition(SEPARATOR)[0]
+    if new in _DEFAULT_USES:
+        rows = (await mailboxes.read_latest_listing(account)).mailboxes
+        if any(row.special_use == "\\Trash" and old.startswith(row.name + SEPARATOR) for row in rows):
+            name = new
+    async with restore_default_use(mailboxes, account, name):
+        yield
+
+
 async def find_or_create_mailbox(
     mailboxes: "MailboxStore", account: AccountId, new: NewMailbox
 ) -> tuple[MailboxRow, bool]:

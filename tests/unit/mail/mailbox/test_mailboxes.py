@@ -135,6 +135,18 @@ class SpecialUseTests(unittest.SynchronousTestCase):
         holders = [self.find_holder(use) for use in ("\\Archive", "\\Sent", "\\Junk", "\\Trash")]
         self.assertEqual(holders, [None, None, "Trashy/Junk", "Bin"])
 
+    def test_default_mailbox_that_returns_from_trash_gets_its_use_again(self):
+        self.rename("Trash", "Bin")
+        self.rename("Sent", "Bin/Sent")
+        self.rename("Bin/Sent", "Sent")
+        self.assertEqual(self.find_holder("\\Sent"), "Sent")
+
+    def test_other_mailbox_gets_no_use_from_a_default_name(self):
+        self.delete("Junk")
+        self.done(self.cases.create(self.account, "Old/Junk"))
+        self.rename("Old/Junk", "Junk")
+        self.assertIsNone(self.find_holder("\\Junk"))
+
     def test_mailbox_below_trash_cannot_get_a_use(self):
         self.delete("Junk")
         self.failureResultOf(start(self.cases.create(self.account, "Trash/a", special_use="\\Junk")), SpecialUseTaken)
