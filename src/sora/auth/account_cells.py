@@ -86,7 +86,7 @@ def _parse_address(text: str, domain: str | None) -> str:
         text = named[1]
     text = re.sub(r"\Amailto:", "", text, flags=re.IGNORECASE)
     if not text:
-        raise ValueError("it has no address")
+        raise ValueError("this line has no address")
     if "@" not in text:
         if domain is None:
             raise ValueError("the address has no domain: add one with `sora-admin accounts import --domain`")

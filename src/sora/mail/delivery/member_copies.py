@@ -111,7 +111,7 @@ class MemberCourier:
             for target in answer.verified:
                 await self._accounts.verify_member(target)
         if missing := sorted(cell for cell, answer in answers.items() if answer is None):
-            raise AccountMoved(f"the cell {missing[0]} has not taken the copy yet")
+            raise AccountMoved(f"the cell {missing[0]} has not yet taken the message for its members of the list")
         await cells.withdraw_offers(keys)
         return list(filter(None, answers.values()))
 

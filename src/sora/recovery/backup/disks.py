@@ -106,7 +106,7 @@ def _read_mounts() -> list[_Mount]:
 def _find_mount(path: Path, mounts: Sequence[_Mount]) -> _Mount:
     real = Path(os.path.realpath(path))
     if not (above := [mount for mount in reversed(mounts) if real.is_relative_to(mount.point)]):
-        raise FileNotFoundError(f"a chroot hides the mount of {path}")
+        raise FileNotFoundError(f"the disk of {path} cannot be identified, because a chroot hides its mount")
     return max(above, key=lambda mount: len(mount.point.parts))
 
 

@@ -111,4 +111,6 @@ class DumpParser:
         elif match := _SEQUENCE.fullmatch(line):
             yield DumpedSequence(_unquote_identifier(match[1]), int(match[2]), match[3] == "true")
         elif self._is_strict and line.startswith("COPY ") and not line.endswith(" () FROM stdin;\n"):
-            raise ValueError(f"a restore would skip the table in {line[:100]!r}")
+            raise ValueError(
+                f"sora cannot read this line of the dump, so a restore would skip its table: {line[:100]!r}"
+            )
