@@ -307,9 +307,11 @@ def _check_exposure(configuration: Configuration) -> Iterator[ConfigurationRemar
                 "database.sslmode", f"{database.effective_sslmode} does not verify the identity of the database"
             )
         if database.allow_unsafe:
-            yield _make_warning("database.allow_unsafe", "acknowledged mail may be lost")
+            yield _make_warning(
+                "database.allow_unsafe", "unsafe settings of PostgreSQL are accepted, so acknowledged mail may be lost"
+            )
     if s3 is not None and not s3.verify:
-        yield _make_warning("s3.verify", "the store's certificate is not checked")
+        yield _make_warning("s3.verify", "the object store's certificate is not checked")
     if s3 is None and database is not None and find_host_role(configuration) is HostRole.STORE:
         yield _make_warning("s3", "bodies are stored in a directory of this node only; other nodes cannot read them")
 

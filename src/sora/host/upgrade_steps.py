@@ -96,14 +96,20 @@ def _list_data_steps(configuration: Configuration, former: "FormerDatabase") -> 
     if former.crossing_lists:
         yield (
             f"{', '.join(former.crossing_lists)} will know their members in other domains only by address, because one "
-            "side has its own key or administrator: if these are one firm, link the domains first"
+            "side has its own key or administrator: if they belong to one organisation, link the domains first"
         )
     if former.has_customers:
         yield "a customer's domain now loses its keys and quota if you purge its last account and then create another"
     if former.has_suspended_customers:
-        yield "customers can lift your earlier suspensions: afterwards, activate and suspend these accounts again"
+        yield (
+            "customers can lift your earlier suspensions: afterwards, activate and suspend these accounts again, "
+            "so that only you can lift that"
+        )
     if former.has_unpacked_texts and configuration.storage.text_packs is None:
-        yield "the database will be converted to packs, unless storage.packs and storage.text_packs are false"
+        yield (
+            "the database will be converted to packs (many messages in one stored object), "
+            "unless storage.packs and storage.text_packs are false"
+        )
     if former.has_large_buffers and configuration.database is None:
         yield "if memory is short, run `ALTER SYSTEM SET shared_buffers = '32MB'` in the embedded PostgreSQL"
 
@@ -119,7 +125,7 @@ def _list_host_steps(configuration: Configuration) -> Iterator[str]:
         yield f"certificates that are not from {section.directory_url} will be replaced at once"
     with suppress(OSError):
         if shutil.disk_usage(configuration.embedded.state).free < _SPOOL_ROOM:
-            yield f"large messages will wait in {configuration.embedded.state}: make 1 GB of room there"
+            yield f"large messages will be kept temporarily in {configuration.embedded.state}: make 1 GB of room there"
     with suppress(SoraError, OSError):
         if host.has_program("postconf") and host.read_postfix_list("relayhost"):
             yield "afterwards, run quickstart with --smarthost again, so that refused forwards are not lost"

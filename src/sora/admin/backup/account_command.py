@@ -60,7 +60,7 @@ class AccountCommand:
             if choice:
                 print_warnings(choice.warnings)
             elif failure:
-                print_warnings([f"only the journal is used: {failure}"])
+                print_warnings([f"only the journal is used, and no backup: {failure}"])
             storage = await open_for_administration(backups.configuration, backups.reactor)
             backups.closers.append(storage.close)
             await begin_record(storage.store, backups.reactor)
@@ -110,7 +110,7 @@ class AccountCommand:
             if self.dry_run:
                 continue
             if result.not_restored:
-                print_note(f"{result.account} has not got back: {', '.join(result.not_restored)}")
+                print_note(f"{result.account} has not got back these parts: {', '.join(result.not_restored)}")
             elif not result.problems and not self._is_partial:
                 print_note(f"{result.account} got only mail, scripts and contacts; everything else stays as it is now")
         if any(result.problems for result in results):

@@ -202,7 +202,7 @@ def _print_backup(made: dict[str, Any]) -> None:
     for line in made["missing_on_server"]:
         print_note(f"only in the backup: {line}")
     for line in made["lost_before"]:
-        print_note(f"lost before: {line}")
+        print_note(f"lost before this backup: {line}")
     sizes = f"{format_octets(made['octets'])}; {format_octets(made['octets_written'])} were written, with spare copies"
     if made["missing"]:
         print_text(f"backup {made['backup']} is incomplete, and lacks {len(made['missing']):,} items: {sizes}")

@@ -157,5 +157,9 @@ def _summarize_totals(total: "RebuildTotals", folder: str) -> str:
     parts += [f"{total.recovered:,} messages of an unknown mailbox in {folder}"] if total.recovered else []
     parts += [f"{total.deleted:,} were deleted and stay so"] if total.deleted else []
     parts += [f"{total.lost:,} are lost"] if total.lost else []
-    parts += [f"{total.unclaimed:,} have no known owner (--recovery-account)"] if total.unclaimed else []
+    parts += (
+        [f"{total.unclaimed:,} have no known owner (--recovery-account names an account for them)"]
+        if total.unclaimed
+        else []
+    )
     return "; ".join(parts)

@@ -254,7 +254,7 @@ def _restore_everything(request: RestoreRequest, *, replace: bool, is_rehearsal:
             choice, failure = await backups.choose_if_any(is_needed=request.at is None and not is_rehearsal)
         except (BackupFailed, ConfigurationInvalid, click.UsageError):
             if request.place is None and request.key_file is None:
-                print_note("without a backup, `restore --at latest` takes the journal in the object store")
+                print_note("without a backup, `restore --at latest` restores from the journal in the object store")
             raise
         if uses_defaults and choice is not None and choice.source.backup.files is not None and not has_state(state):
             # Later commands in this directory would use that state directory, even when the host has a configuration.
@@ -276,7 +276,7 @@ def _restore_everything(request: RestoreRequest, *, replace: bool, is_rehearsal:
             result = await run.preview_restore() if is_dry_run else await run.restore_everything()
         except NoSuchPoint as error:
             raise BackupFailed(f"{failure or 'there is no backup of that time'}, and {error}") from None
-        result.warnings[:0] = [f"only the journal was used: {failure}"] if failure else []
+        result.warnings[:0] = [f"only the journal was used, and no backup: {failure}"] if failure else []
         return None if choice is None else choice.source.backup, result
 
     backup, result = request.run(work, needs_place=False)

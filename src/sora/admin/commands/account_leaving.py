@@ -31,7 +31,7 @@ def _describe_unread_mail(profile: AccountProfile) -> list[str]:
     if profile.forward is not None:
         return []
     notes = [
-        f"{one.email} forwards to the leaver, who has no successor: change that forward"
+        f"{one.email} forwards to the person who leaves, and there is no successor: change that forward"
         for one in profile.lists
         if not one.is_list
     ]

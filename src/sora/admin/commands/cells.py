@@ -199,7 +199,7 @@ def sync(invocation: Invocation) -> None:
 
     conflicts, unreviewed = _run(invocation, sync_cells)
     remarks = [
-        f"{cell} may have been restored: until it is known to be the writer of its object store,"
+        f"{cell} may have been restored: until one of its nodes has compared the database with its object store,"
         " its mail waits, and it keeps the routes of addresses that it lacks"
         for cell in unreviewed
     ]

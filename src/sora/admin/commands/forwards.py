@@ -106,7 +106,7 @@ def _print_forward(forward: CheckedForward, *, as_json: bool) -> None:
 def _warn_of_missing_targets(forward: CheckedForward, targets: Sequence[str]) -> None:
     for target in targets:
         if target in forward.missing:
-            step = "if the name has passed from a deleted account or group to a new one, remove it, and add it again"
+            step = "if a new account or group has taken the name of this deleted target, remove it, and add it again"
             print_note(f"warning: {target} gets no mail; {step}")
 
 

@@ -52,7 +52,11 @@ def release(invocation: Invocation, *, email: str | None, domain: str | None, is
     """Release links, and end the sign-ins of their accounts. The next token links each account again."""
     if (email is None) == (domain is None and issuer is None):
         raise click.UsageError("give either --email alone, or at least one of --domain and --issuer")
-    confirm("Release the links? Each account then opens for the first user who has its address.", yes=yes)
+    confirm(
+        "Release the links? Each account is then linked with the first user of the provider who signs in with its "
+        "address.",
+        yes=yes,
+    )
 
     async def work(api: OperationCaller) -> int:
         if email is not None:

@@ -129,5 +129,5 @@ def import_(invocation: Invocation, *, name: str, cert_file: Path, key_file: Pat
     if configuration.admin_cli.addr is None and certificate.name not in getattr(
         configuration.active_letsencrypt, "names", ()
     ):
-        print_note(f"it is served once tls.letsencrypt.domains names {certificate.name}")
+        print_note(f"it is served once tls.letsencrypt.domains names {certificate.name}: add that name there")
     print_text(f"imported the certificate of {certificate.name}, valid until {format_time(certificate.ends_at, '')}")

@@ -50,7 +50,7 @@ def status(invocation: Invocation, *, show_failed: bool, failed_limit: int, as_j
             for upload in uploader_status.failed_uploads
         )
     if show_failed and uploader_status.failed_count > len(uploader_status.failed_uploads):
-        print_note("there are more: --failed-limit")
+        print_note("there are more failed uploads: raise --failed-limit to see them")
 
 
 @uploader.command()

@@ -227,7 +227,7 @@ def import_maildir(
     sieve_paths = find_sieve_paths(chosen.pop("sieve_path"), accounts)
     if len(sieve_paths) > 1 and not any(map(os.path.lexists, sieve_paths.values())):
         raise click.UsageError(
-            f"no account has filters of its own, as in {min(sieve_paths.values())}. {_SIEVE_FIELDS_TEXT}"
+            f"no account has filters of its own at a path such as {min(sieve_paths.values())}. {_SIEVE_FIELDS_TEXT}"
         )
     options = ImportOptions(size_max=size_max, naming=ForeignNaming(chosen.pop("sieve_separator")), **chosen)
 

@@ -120,7 +120,10 @@ def migrate_dovecot(
             report_step=partial(_print_step, as_json=as_json),
         )
         if everybody and (omitted := await list_omitted_users(run.storage.store.import_progress, user_names)):
-            print_note(f"copied earlier and not switched, but not listed by this Dovecot: {format_places(omitted)}")
+            print_note(
+                "these users were copied earlier and not switched, but this Dovecot does not list them: "
+                f"{format_places(omitted)}"
+            )
         if plan is not None:
             return await moves.move_users(tools, list(map(parse_listed_address, user_names)), plan)
         return await run.run_for_all([(user, "Dovecot") for user in user_names], tools.copy_user)

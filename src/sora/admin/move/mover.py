@@ -296,7 +296,9 @@ class AccountMover:
             obstacles.append(obstacle)
         await check_for_set_back(self._source)
         if await OwnCell(source).may_have_old_addresses():
-            obstacles.append(f"{self._report.source} may have been restored: let one of its nodes check its addresses")
+            obstacles.append(
+                f"{self._report.source} may have been restored: start one of its nodes, which then checks its addresses"
+            )
         refusal = f"{self._subject.name} cannot move to {self._report.target}"
         if obstacles:
             raise Impossible(f"{refusal}: {'; '.join(obstacles)}")
@@ -384,7 +386,10 @@ class AccountMover:
             nonlocal renewed_at, compared
             compared += rows
             if rows_max is not None and compared > rows_max + len(accounts) * 100:
-                raise Busy("too much has changed during the move to copy it in a short pause")
+                raise Busy(
+                    "too much has changed during the move to copy it in a short pause: "
+                    "try again when there is less activity"
+                )
             if self._reactor.seconds() > renewed_at + PAUSE_TIME / 3:
                 renewed_at = self._reactor.seconds()
                 await self._leaving.renew_pause(accounts)

@@ -32,7 +32,7 @@ async def check_journal(service: ExaminedService) -> list[DoctorFinding]:
             make_warning(explain_state(record) or "", "delete its database and its state directory when you are done")
         ]
     if state is DatabaseState.LACKS_MAIL:
-        step = f"run {service.format_command('import-s3')}, which also names what stands in the way"
+        step = f"run {service.format_command('import-s3')}, which brings that mail in, or says why it cannot"
         findings.append(
             make_error(
                 "the object store has mail that this database lacks, so the clean-up deletes nothing there", step
@@ -46,6 +46,9 @@ async def check_journal(service: ExaminedService) -> list[DoctorFinding]:
             make_error(f"the journal misses changes, because {', '.join(tables)} has disabled triggers", step)
         )
     if (is_enabled or record.is_attended) and (lag := await store.journal.measure_lag()) > LAG_MAX:
-        text = f"the journal is {lag / 60:,.0f} minutes behind, and so much would be lost with the database"
+        text = (
+            f"the journal is {lag / 60:,.0f} minutes behind, "
+            "so the changes of that time would be lost with the database"
+        )
         findings.append(make_error(text, "start a server if none runs; its log says why the job `catalogue` fails"))
     return findings

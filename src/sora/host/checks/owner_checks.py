@@ -29,4 +29,4 @@ async def check_owners(service: ExaminedService) -> list[DoctorFinding]:
         service.format_command(f"organisations set {subject} --owner {one}") for one in ("operator", "customer")
     )
     step = f"run {own} if it is yours, or else {customer}; `organisations set-default` answers for all domains"
-    return [make_warning(f"nobody has said who owns {', '.join(named)}{others}", step)]
+    return [make_warning(f"nobody has said whether you or a customer owns {', '.join(named)}{others}", step)]

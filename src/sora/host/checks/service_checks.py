@@ -392,7 +392,7 @@ async def check_clock(service: ExaminedService) -> list[DoctorFinding]:
     if service.storage is not None and (
         doubt := (await service.storage.store.database_clock.read_state()).describe_doubt()
     ):
-        return [make_warning(doubt, "if `date` is wrong on the database's host, correct it before then")]
+        return [make_warning(doubt, "if `date` is wrong on the database's host, correct it before things expire again")]
     if service.host.is_clock_synchronized():
         return []
     text = "no time server corrects the clock; a wrong one breaks certificates, signatures and sign-ins"
@@ -413,7 +413,7 @@ async def check_user_directory(service: ExaminedService) -> list[DoctorFinding]:
     outcome, age = last
     step = f"{service.format_command('directory sync --dry-run')} has the details"
     if outcome.held:
-        step += f"; if the losses are right, run {service.format_command('directory sync --force')}"
+        step += f"; if these changes are intended, run {service.format_command('directory sync --force')}"
     # Then people who have left keep their access.
     make_finding = make_error if outcome.failure or outcome.held else make_warning
     troubles = outcome.list_troubles(age, service.configuration.directory.sync_interval)
@@ -477,7 +477,12 @@ async def _check_outbox(service: ExaminedService) -> list[DoctorFinding]:
     if unreturned := (await service.storage.store.outbox.count_backlog()).unreturned:
         findings.append(make_warning(f"mail could neither be forwarded nor returned, and is kept ({unreturned})", step))
     if held := await service.storage.store.outbox.list_held_submissions():
-        findings.append(make_warning(f"a restore has stopped mail that may have left already ({len(held)})", step))
+        findings.append(
+            make_warning(
+                f"a restore has stopped mail that may have left already, so that it is not sent twice ({len(held)})",
+                step,
+            )
+        )
     now = service.clock.seconds()
     for destination in await service.storage.store.outbox.list_destinations():
         if destination.failing_since is None:
@@ -516,7 +521,7 @@ def _check_smarthost(service: ExaminedService) -> list[DoctorFinding]:
         text = "the smarthost refuses automatic replies, and probably forwards too"
         findings.append(make_error(text, f"{_SMARTHOST_STEP} and `--smarthost-senders own`"))
     if not service.host.holds_reports():
-        text = "Postfix drops mail that the smarthost neither takes nor returns"
+        text = "Postfix drops mail if the smarthost refuses both it and its bounce"
         findings.append(make_warning(text, "run `sora-admin quickstart DOMAIN` again"))
     return findings
 

@@ -36,7 +36,7 @@ _DOMAIN_LINE: Final = re.compile(r"^SRS_DOMAIN=.*\n?", re.MULTILINE)
 def find_obstacle(site: MailSite) -> str | None:
     """Return why senders cannot be rewritten on this host, or None."""
     if site.hostname == site.domain:
-        return "the host has the name of its mail domain"
+        return "the host has the name of its mail domain, and postsrsd needs them to differ"
     if VERSION_2_FILE.exists():
         return "quickstart sets up only version 1 of postsrsd"
     if not (host.has_program(PACKAGE) or host.can_install(PACKAGE)):
