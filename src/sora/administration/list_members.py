@@ -140,4 +140,6 @@ async def leave_other_cells(caller: AdministrationCaller, leaver: AccountRow, su
             scope = AccountChangeScope(lists=[forward.account])
             await services.store.change_accounts(partial(write, forward, deleted), scope)
         except Temporary:
-            caller.notices.add(f"lists of another cell could not be changed: let {leaver.address} leave again")
+            caller.notices.add(
+                f"lists of another cell could not be changed: let {leaver.address} leave again to retry that"
+            )

@@ -94,7 +94,9 @@ class ClaimedAccounts:
     ) -> SignInRefused | None:
         """Return why an address of an account does not stand for its owner; None if it does."""
         if login.is_unreviewed and not is_linked:
-            raise AddressPassesOn("the database may have been restored, so an address does not prove its account yet")
+            raise AddressPassesOn(
+                "the database may have been restored, so an address is not yet trusted to name the right account"
+            )
         address, accepts_alias = parse_exact_address(name) or "", is_linked or self.accept_alias_claims
         is_doubtful = not accepts_alias and address != login.address
         alias_text = f"{address} is only an alias of {login.address}, and auth.accept_alias_claims is off"

@@ -156,7 +156,7 @@ class FactLedger:
     def add_fact(self, kind: FactKind, key: str, value: Any, life: float | None = None) -> None:
         """Publish a fact to all nodes; the value None withdraws it. Raises `ValueError` if it is too long."""
         if len(key) + len(json.dumps(value)) > FACT_MAX:
-            raise ValueError(f"this is too long for the other nodes: {key[:50]}")
+            raise ValueError(f"this entry of the shared state is too long for the other nodes: {key[:50]}")
         log = self._own
         log.upto += 1
         fact_key = kind.name, key

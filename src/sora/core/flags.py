@@ -78,7 +78,9 @@ def split_flags(names: Iterable[str]) -> tuple[int, tuple[str, ...]]:
         elif is_keyword(name):
             keywords.setdefault(name.lower(), name)
         else:
-            raise ValueError("malformed keyword")
+            raise ValueError(
+                "malformed keyword: it is empty, too long, or has a character that IMAP does not allow in an atom"
+            )
     return bits, tuple(keywords.values())
 
 

@@ -38,7 +38,7 @@ async def unlink_group(directory: UserDirectory, identifier: str) -> None:
     """Make a group a local one, with the members that it has."""
     row, _ = await _find_group(directory, identifier)
     if row.link is None:
-        raise Impossible(f"{row.identifier} is a local group")
+        raise Impossible(f"{row.identifier} is a local group already: it is not linked with the user directory")
     await directory.links.update_groups([GroupUpdate(row, row.name, None)])
 
 

@@ -94,7 +94,8 @@ class UserDirectoryLookup(LookupWrapper):
         except DatabaseEmpty:
             if await self._has_foreign_backups():
                 raise DatabaseEmpty(
-                    "the database has no account, and the backups are those of another one, so all mail is deferred"
+                    "the database has no account, and the backups are those of another database, "
+                    "so all mail is deferred"
                 ) from None
 
     async def _select_addresses(self, addresses: Iterable[str]) -> dict[str, str]:

@@ -205,7 +205,9 @@ class UserDirectory:
         if person is None or await self.links.find_link(person.id) is not None:
             return
         if person.addresses[:1] != (address,):
-            raise AccountExists(f"{address} is a further address of {person.label} in the user directory")
+            raise AccountExists(
+                f"{address} is a further address of {person.label} in the user directory, not the primary one"
+            )
         await self.editor.create_account(drop_contested(person, None, await self.find_rivals(person)))
 
     async def check_aliases(self, address: str, aliases: Sequence[str]) -> None:

@@ -112,7 +112,7 @@ def _advise_include(smarthost: str) -> str:
 
 
 def _describe_broken_lookups(domain: str, policy: str) -> RecordProblem:
-    text = f"the SPF record of {domain} names invalid or missing records, or over 10: {policy}"
+    text = f"the SPF record of {domain} names invalid or missing records, or needs more than 10 DNS lookups: {policy}"
     return RecordProblem(text, "correct it, and remove terms that are not needed")
 
 

@@ -269,7 +269,10 @@ def _open_pointed_home(state: Path, pointer: Path, account: SystemAccount) -> Pa
         )
     if not _may_point_to(state, home):
         raise ConfigurationInvalid(
-            [f"root does not use {home} for the owner of {pointer}: run this as that account, or move it into {state}"]
+            [
+                f"root does not use {home} for the owner of {pointer}: run this as that account, "
+                f"or move that folder into {state}"
+            ]
         )
     with act_in(home):
         former = _read_path(home / _OWNER_FILE)
@@ -299,5 +302,5 @@ def _explain_unreachable(path: Path, account: SystemAccount) -> str:
     account_text = f"account {account.name!r}, which runs PostgreSQL," if account.uid >= 0 else "user we run as"
     return (
         f"the {account_text} cannot enter {path}: it or a directory above it is closed to it. Choose another state "
-        "directory, or set `account` to an account that may enter"
+        "directory, or set `embedded.account` to an account that may enter"
     )

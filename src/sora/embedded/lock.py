@@ -58,7 +58,7 @@ class StateLock:
                 return other
             if reactor.seconds() >= deadline:
                 pid = self._read_holder()[0]
-                problem = f"process {pid} has the state directory {self._state} and does not serve"
+                problem = f"process {pid} has the state directory {self._state} and does not serve commands"
                 raise ConfigurationInvalid([f"{problem}; if it is in another container, run the command there"])
             await sleep(reactor, _POLL_INTERVAL)
         return None

@@ -157,7 +157,9 @@ async def restore_settings(
     login = await store.accounts.find_login_account(row.address) if settings.provider_links else None
     for link in settings.provider_links:
         if login is None or not await store.accounts.link_provider(login, link):
-            problems.append(f"it is not linked with {link.issuer}: its user there has another account now")
+            problems.append(
+                f"it is not linked with {link.issuer}: its user at that provider is linked with another account now"
+            )
     problems += await _restore_addresses(store, row, aliases, settings.given_up_addresses)
     if settings.forward is not None and await store.accounts.find_forward(row.id) is None:
         await store.accounts.set_forward(row.id, settings.forward)

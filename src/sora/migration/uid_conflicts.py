@@ -62,7 +62,9 @@ async def renumber_messages(
     moved = dict(zip(result.source_uids, result.target_uids, strict=True))
     if mailbox.name == INBOX:
         await _keep_unique_ids(store, mailbox, moved)
-    report.add_remark(mailbox.name, f"{len(moved):,} messages got new UIDs, because the source uses theirs for others")
+    report.add_remark(
+        mailbox.name, f"{len(moved):,} messages got new UIDs, because the source uses their UIDs for other messages"
+    )
     return moved
 
 

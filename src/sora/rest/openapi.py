@@ -46,7 +46,9 @@ _PROBLEM_RESPONSE: Final[dict[str, Any]] = {
 IDEMPOTENCY_PARAMETER: Final = {
     "name": "Idempotency-Key",
     "in": "header",
-    "description": "Your own name for this call: one that has it again gets the answer of the first, for a day.",
+    "description": (
+        "Your own name for this call. For a day, a repeated call with this name gets the answer of the first."
+    ),
     "schema": {"type": "string", "minLength": 1, "maxLength": 255, "pattern": "^[!-~]+$"},
 }
 

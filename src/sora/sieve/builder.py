@@ -210,7 +210,10 @@ class ProgramBuilder:
         if space == "global" and self.has_extension("include"):
             return ScriptVariable(own, shared=True)
         if space:
-            self.fail(at, f"no required extension provides variables called {space}.*")
+            self.fail(
+                at,
+                f"no required extension provides variables called {space}.*: check the name and the script's require",
+            )
         return ScriptVariable(own, own in self.shared_variables)
 
     # ------------------------------------------------------------ commands

@@ -70,7 +70,7 @@ class PackingObjectStore:
         length = packs.read_index_size(end[-packs.TRAILER.size :])
         tail_size = length + packs.TRAILER.size
         if tail_size > size:
-            raise Corrupt("a pack's index is longer than the pack")
+            raise Corrupt("a stored pack of messages is damaged: its index is longer than the pack")
         if tail_size > len(end):
             end = await self._inner.get_range(pack, size - tail_size, tail_size) or b""
         return packs.decode_index(pack, end[-tail_size : -packs.TRAILER.size])

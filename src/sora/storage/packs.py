@@ -138,10 +138,10 @@ def encode_pack(pack: str, members: Sequence[PackMember]) -> tuple[bytes, list[s
 def read_index_size(trailer: bytes) -> int:
     """Return the size of a pack's index from the pack's trailer. Raises `Corrupt`."""
     if len(trailer) != TRAILER.size:
-        raise Corrupt("a pack is cut short")
+        raise Corrupt("a stored pack of messages is cut short")
     length, magic = TRAILER.unpack(trailer)
     if magic != MAGIC:
-        raise Corrupt("a pack is damaged, or has a format that this version does not know")
+        raise Corrupt("a stored pack of messages is damaged, or has a format that this version does not know")
     return int(length)
 
 
@@ -155,4 +155,4 @@ def decode_index(pack: str, index: bytes) -> list[PackedBody]:
             for name, start, length, label in rows
         ]
     except (ValueError, TypeError) as error:
-        raise Corrupt(f"a pack's index cannot be read: {error}") from None
+        raise Corrupt(f"the index of a stored pack of messages cannot be read: {error}") from None

@@ -164,7 +164,7 @@ def _open_chunks(ring: KeyRing, name: str, header: _SealedHeader, chunks: memory
             chunk = chunks[start : start + CHUNK + TAG]
             opened.write(cipher.decrypt(number.to_bytes(12, "big"), chunk, header.raw))
     except (InvalidTag, ValueError) as error:
-        raise Corrupt("a sealed object was changed") from error
+        raise Corrupt("a sealed object was changed or damaged, and cannot be decrypted") from error
     opened.truncate()
     return opened.getvalue()
 

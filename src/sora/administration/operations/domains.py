@@ -28,5 +28,7 @@ async def retire_domain(caller: AdministrationCaller, command: OneDomain) -> Ret
     """
     removed = await remove_domain(caller, command.domain)
     if lists := await release_members(caller, command.domain):
-        caller.notices.add(f"the people of {command.domain} are outside addresses now in {format_names(lists)}")
+        caller.notices.add(
+            f"the people of {command.domain} are outside addresses now in these lists: {format_names(lists)}"
+        )
     return RetiredDomain(removed)

@@ -21,7 +21,9 @@ async def find_membership(
     if name is not None and selected in ("", name):
         return CellMembership(name, router)
     if name is not None:
-        raise ConfigurationInvalid([f"the database of the pool {selected} is the cell {name}"])
+        raise ConfigurationInvalid(
+            [f"the database of the pool {selected} is the cell {name}: a pool must have the name of its cell"]
+        )
     if selected or configuration.uses_mail_storage():
         database = f"the database of {selected}" if selected else "the database"
         step = "run `sora-admin cells init` or `cells add` first, or `restore --at latest` for a lost cell"

@@ -163,7 +163,7 @@ class CellMaintenance:
                 raise AssertionError("the database was migrated")
             cell = await own_cell.read_identity()
             if cell is not None and cell.name != name:
-                raise Impossible(f"the database of the pool {name} is the cell {cell.name}")
+                raise Impossible(f"the database of the pool {name} is the cell {cell.name} already")
             if cell is None:
                 if any(other.name == name for other in cells):
                     raise Impossible(f"the directory has a cell {name}, but with another database than this pool")

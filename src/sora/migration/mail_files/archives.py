@@ -139,7 +139,7 @@ class _LimitedTarHeader(tarfile.TarInfo):
         if self.size < 0:
             raise tarfile.ReadError("the archive is damaged: a file in it has a negative size")
         if self.type in _DESCRIPTION_TYPES and self.size > _NAME_MAX:
-            raise tarfile.ReadError(f"the name of a file in it has {self.size} octets")
+            raise tarfile.ReadError(f"the name of a file in it has {self.size} octets, which is too long")
         return super()._proc_member(archive)  # type: ignore[misc, no-any-return]
 
 

@@ -139,7 +139,7 @@ class _FilesImport:
             if isinstance(message, UnreadableFilePart):
                 self._report_unread(message)
             elif message.content.is_deleted:
-                report.add_remark(message.where, "it was deleted there, and is skipped")
+                report.add_remark(message.where, "it was deleted in the mail program, and is skipped")
                 self._balance.messages.source += 1
                 self._balance.leave_out(message.mailbox, OmissionReason.DELETED_THERE, messages=1)
             else:

@@ -226,7 +226,7 @@ def _find_mail(found: _OpenFile, *, named: bool) -> Iterator[MailFile | SkippedF
 
 
 def _skip_other_file(where: str) -> SkippedFile:
-    return SkippedFile(where, "it is no mail", may_have_mail=False)
+    return SkippedFile(where, "it is not a mail message", may_have_mail=False)
 
 
 def _is_in_maildir(parts: Sequence[str]) -> bool:

@@ -322,7 +322,7 @@ class MailboxExport:
                 data = read_control_file(uidlist.FILE_NAME, within=folder)
                 before = uidlist.parse_uidlist(data)
                 if before.uid_validity not in (0, row.uid_validity):
-                    text = "it has a list of other UIDs: messages from here get new ones"
+                    text = "the folder already has a list of other UIDs, so the exported messages get new ones"
                     self._report.add_remark(self._path or INBOX, text)
                     return
                 self.dovecot_uid_next = before.uid_next

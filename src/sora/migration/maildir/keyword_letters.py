@@ -24,7 +24,7 @@ def parse_keywords(data: bytes) -> tuple[dict[str, str], list[str]]:
         if is_keyword(word):
             keywords[KEYWORD_LETTERS[int(number)]] = word
         else:
-            complaints.append(f"{word!a} is no keyword that IMAP can name")
+            complaints.append(f"{word!a} is not a valid IMAP keyword")
     return keywords, complaints
 
 

@@ -69,7 +69,7 @@ def parse_uidlist(data: bytes, present: Collection[str] = ()) -> UidList:
         uid_list.complaints.append("its last line is cut off")
     version = _parse_header(uid_list, lines[0] if lines else "")
     if version is None:
-        uid_list.complaints.append("its first line says no UIDVALIDITY: its messages get new UIDs")
+        uid_list.complaints.append("its first line has no UIDVALIDITY: its messages get new UIDs")
         return attrs.evolve(uid_list, uid_validity=0, uid_next=1)
     numbers: dict[int, str] = {}
     for number, line in enumerate(lines[1:], 2):
@@ -77,7 +77,7 @@ def parse_uidlist(data: bytes, present: Collection[str] = ()) -> UidList:
             continue
         entry = _parse_entry(line, extended=version != "1")
         if entry is None:
-            uid_list.complaints.append(f"line {number} makes no sense")
+            uid_list.complaints.append(f"line {number} makes no sense as an entry of a UID list")
             damaged = True
             continue
         numbered, file = entry

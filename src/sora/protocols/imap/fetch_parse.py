@@ -160,7 +160,9 @@ def _parse_arguments(cursor: ArgumentCursor) -> ParsedFetch:
             name = cursor.read_keyword("a modifier")
             field = _MODIFIERS.get(name)
             if field is None or field[0] in read:
-                raise ImapSyntaxError("unknown or repeated FETCH modifier")
+                raise ImapSyntaxError(
+                    "unknown or repeated FETCH modifier: only CHANGEDSINCE, VANISHED and PARTIAL are supported"
+                )
             read[field[0]] = field[1](cursor)
     cursor.finish()
     return items, FetchModifiers(**read) if read else _NO_MODIFIERS

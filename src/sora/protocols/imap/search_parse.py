@@ -112,7 +112,7 @@ class SortCommand:
             _parse_sort_key(cursor) for _ in cursor.iterate_list("sort keys", items_max=limits.IMAP_SORT_KEYS_MAX)
         )
         if not keys:
-            raise ImapSyntaxError("SORT needs a key")
+            raise ImapSyntaxError("SORT needs a key, such as DATE")
         cursor.skip_space()
         # The charset of SORT is mandatory.
         charset = cursor.read_astring("a charset")
@@ -158,7 +158,7 @@ class MultiSearchCommand:
                 _parse_source(cursor) for _ in cursor.iterate_list("mailboxes to search", items_max=_OPTIONS_MAX)
             )
             if not sources:
-                raise ImapSyntaxError("ESEARCH IN needs mailboxes")
+                raise ImapSyntaxError("ESEARCH IN needs mailboxes: the list is empty")
             cursor.skip_space()
         returns = _parse_result_options(cursor)
         if returns is not None and returns.saves and any(source is not SearchSource.SELECTED for source, _ in sources):

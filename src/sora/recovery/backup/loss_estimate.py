@@ -213,7 +213,7 @@ def _list_troubles(facts: _BackupFacts, format_command: Callable[[str], str]) ->
     if last is not None and facts.now - last.moment > BACKUP_AGE_MAX:
         text = f"the last backup is of {_format_moment(last.moment)}, so the host's files in it are old"
         yield (
-            f"{text}, and nothing expires",
+            f"{text}, and old backups are not deleted",
             f"{format_command(f'backup --to {last.place}')} makes one, or says why not",
         )
     elif last is None and facts.lags:

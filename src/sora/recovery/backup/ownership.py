@@ -14,7 +14,9 @@ from sora.storage.postgres.store import PostgresStore
 
 log = Logger()
 
-_GIVEN_UP = "the server goes on without the other history in its former backups, so all webmail sessions have ended"
+_GIVEN_UP = (
+    "the server goes on without the changes that only its former backups have, so all webmail sessions have ended"
+)
 
 
 async def identify_store(stored: ObjectStore, *, anew: bool = False) -> str:

@@ -47,7 +47,9 @@ class AccountRebuild:
         work.accounts[owner] = None
         if record is None and work.findings.has_unreadable_account:
             # That record may say that the account is suspended or deleted, or belongs to another person.
-            raise Corrupt("it is left out, because a record that cannot be read may describe it")
+            raise Corrupt(
+                "it is left out, because an account record in the object store cannot be read, and may belong to it"
+            )
         row = await work.store.accounts.find_account(owner)
         if row is None and (location := await self._locate_in_other_cell()) is not None:
             if not location.is_deleted:
@@ -56,7 +58,7 @@ class AccountRebuild:
         elif row is None:
             row = await self._make_account(record)
         if row is None or row.status is AccountStatus.DELETED:
-            report.remarks.append("it was deleted since, and stays so")
+            report.remarks.append("it was deleted since, and is not brought back")
             return
         await work.record_receiver(owner, row.permanent_id)
         self._account = work.accounts[owner] = row
@@ -72,7 +74,10 @@ class AccountRebuild:
         return None if location is None or location.cell == cell.name or location.is_lost else location
 
     def _report_other_cell(self, cell: str) -> None:
-        reason = f"it is left out, because the cell {cell} serves it. Mail that only this object store has is not there"
+        reason = (
+            f"it is left out, because the cell {cell} serves it. "
+            "That cell lacks any mail that only this object store has"
+        )
         if not self._work.options.accepts_missing_parts:
             reason += ": to give that mail up, add `--accept-missing-parts`"
             self._work.unfinished.add(self._planned.owner)

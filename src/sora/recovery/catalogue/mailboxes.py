@@ -143,7 +143,9 @@ class MailboxRebuilder:
         if clears_recent:
             await importer.clear_recent(row.id)
         if row.uid_validity != lost.uid_validity and not (keeps_uids and await importer.finish_recovery(row, lost)):
-            self._report.add_remark(row.name, "it has messages with UIDs of its own: imported messages get new ones")
+            self._report.add_remark(
+                row.name, "it already has messages with UIDs of its own: imported messages get new ones"
+            )
         progress.done = True
         await self._save_progress(row.id, progress)
 

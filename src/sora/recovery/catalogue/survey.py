@@ -169,8 +169,9 @@ class ObjectSurvey:
             is_left_out = record.status != "deleted" and await self._run_in_thread(self._plan.is_gone, owner)
             if is_left_out and await self._work.store.accounts.find_account(owner) is None:
                 self._findings.disputes.append(
-                    f"{record.address}: it is left out, because it may have been purged. If so, delete the object"
-                    f" {key}, else {layout.GONE_PREFIX}{owner}, and repeat the command"
+                    f"{record.address}: it is left out, because it may have been purged. If it was purged, "
+                    "delete the object"
+                    f" {key}; if not, delete {layout.GONE_PREFIX}{owner}, and repeat the command"
                 )
 
     async def _read_catalogue(self, database: str, kind: str) -> None:

@@ -122,7 +122,7 @@ class JournalCatchUp:
         """Collect the next object of the segments."""
         columns = self._replay.columns
         if header.version != self._version or any(columns.get(name) != one for name, one in header.columns.items()):
-            raise HistoriesParted("the database has another schema than the segments")
+            raise HistoriesParted("the database has another schema than the segments of the journal")
         with _explain_errors():
             if header is not self._header:
                 self._header = header
@@ -164,7 +164,9 @@ class JournalCatchUp:
         elif table.name not in _SUMMARY_TABLES:
             self._cursor.execute(f"{clashes} LIMIT 1")
             if self._cursor.rowcount:
-                raise HistoriesParted(f"the database and the segments have changed the same rows of {table.name}")
+                raise HistoriesParted(
+                    f"the database and the segments of the journal have changed the same rows of {table.name}"
+                )
 
     def _replace_rows(self) -> None:
         """Change all tables in one statement, at whose end PostgreSQL checks the references."""

@@ -110,7 +110,7 @@ async def compare_with_store(
     if foreign:
         result = await _judge_foreign_segments(store, objects, record, foreign)
     elif stored is not None and stored.number >= first and str(stored) not in positions:
-        raise SegmentNotListed("the object store does not list a segment that it has just accepted")
+        raise SegmentNotListed("the object store does not list a segment of the journal that it has just accepted")
     elif not record.has_begun:
         return record, await _compare_with_catalogue(store, objects)
     elif record.position == earlier.position and record.position not in (None, *positions):

@@ -76,7 +76,7 @@ class JournalWriter:
             raise NotTheWriter(explain_state(record) or "")
         async with hold_lease(self._store.leases, "journal", seconds=_LEASE_SECONDS, clock=self._reactor) as lease:
             if lease is None and not is_last:
-                raise Busy("another node is writing a segment")
+                raise Busy("another node is writing a segment of the journal")
             return await self._store_segment(await self._fence.list_stored_attempts(record))
 
     async def _store_segment(self, stored_attempts: list[str]) -> SegmentName | None:
@@ -101,7 +101,7 @@ class JournalWriter:
         if not await self._store.journal.confirm_segment(
             str(name.position), layout=entry.layout, weight=weight, is_start=name.after is None
         ):
-            raise Busy("another node has begun a later segment")
+            raise Busy("another node has begun a later segment of the journal")
         return name
 
     async def _check_stored_segment(self, position: JournalPosition, record: JournalRecord) -> JournalRecord:
@@ -141,7 +141,7 @@ class JournalWriter:
                 if not (await self._store.journal.read_record()).has_base and (storing := await self.begin_base()):
                     await storing
                 if not (await self._store.journal.read_record()).has_base:
-                    raise Busy("the journal has no base yet")
+                    raise Busy("the journal has no base yet (its first full copy of the database)")
             except Busy:
                 if not attempt:
                     raise

@@ -47,7 +47,10 @@ async def open_account_restore(
             with suppress(NoSuchAccount):
                 account = await source.accounts.read_account(address)
                 if account.id not in rows.accounts:
-                    raise BackupFailed(f"{address} only leads to the account {account.address}: name that with --email")
+                    raise BackupFailed(
+                        f"{address} is not the account's own address, and only leads to the account {account.address}: "
+                        "name that with --email"
+                    )
         choice = "" if at is not None else ", the last backup; --at chooses another moment"
         host.tell(f"using the state of {format_moment(state.moment.timestamp())} UTC{choice}")
         stored = host.open_stored_objects(is_rehearsal=bool(site.store.journal.is_rehearsal))

@@ -42,7 +42,8 @@ class PlaceHandover:
 
         def tell(seconds: float) -> None:
             self._host.tell(
-                f"the server of these backups runs, or has not stopped cleanly: watching for {seconds:.0f} s"
+                "the server of these backups runs, or has not stopped cleanly: "
+                f"watching for {seconds:.0f} s whether it still writes"
             )
 
         return await self.is_place_ahead() and await is_writer_alive(self._copies, self._host.reactor, tell)

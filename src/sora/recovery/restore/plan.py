@@ -279,7 +279,10 @@ def _iterate_database_refusals(situation: RestoreSituation) -> Iterator[str]:
         yield f"the schema {facts.schema!r} of the database has tables of another program"
     if facts.accounts and wishes.is_rehearsal != facts.is_rehearsal:
         kind = "a rehearsal" if facts.is_rehearsal else "not a rehearsal"
-        yield f"the database has {facts.accounts} accounts, and is {kind}: use an empty database"
+        yield (
+            f"the database has {facts.accounts} accounts, and is {kind}: use an empty database, "
+            "because a rehearsal and a real database must not replace each other"
+        )
     if situation.is_replacing and not wishes.replace:
         yield f"the database has {facts.accounts} accounts: --replace replaces all of them"
     if wishes.is_rehearsal and situation.rehearsal_complaints:

@@ -182,7 +182,9 @@ class StateChoice:
         best = point if point is not None and self._replaces_backup(point, is_too_late=best is None) else best
         if (best := await self.open_copied_point(after=best) or best) is None:
             first = min((base.moment for base in listing.bases.values()), default=None)
-            extent = "has no point" if first is None else f"begins at {format_moment(first)}"
+            extent = (
+                "has no point in time that can be restored" if first is None else f"begins at {format_moment(first)}"
+            )
             raise NoSuchPoint(f"the journal in the object store {extent}")
         if best is backup and objects and not listing.segments and await self._may_have_wrong_store(backup):
             self._host.tell(

@@ -19,7 +19,7 @@ OPERATIONS = OperationList()
 FILTER = SCRIPT_NAME
 
 SCRIPT = text(0, SCRIPT_BODY_MAX, format="sieve")
-_SCRIPT_ALONE = {MEDIA_TYPE: "The text alone."}
+_SCRIPT_ALONE = {MEDIA_TYPE: "Only the text of the script."}
 
 
 @attrs.frozen

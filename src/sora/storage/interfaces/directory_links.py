@@ -136,7 +136,11 @@ class SyncOutcome:
         troubles = (
             (age > 2 * interval + _SYNC_TIME_MAX, f"no sync has ended for {age / 3600:.0f} hours"),
             (self.failure, f"the sync fails: {self.failure}"),
-            (self.held, f"the sync holds back the losses of {self.held} accounts"),
+            (
+                self.held,
+                f"the sync holds back changes that would suspend {self.held} accounts, "
+                "or take their addresses or groups",
+            ),
             (self.problem_count, f"conflicts of the sync: {self.problem_count}, such as: {self.first_problem}"),
         )
         return [text for applies, text in troubles if applies]

@@ -162,7 +162,7 @@ class S3ObjectStore:
             nonlocal deleted
             for key in queue:
                 if not deleted and len(remaining) >= REFUSALS_MAX:
-                    remaining[key] = "not tried after so many refusals"
+                    remaining[key] = "not tried, because too many other deletions were refused"
                     continue
                 try:
                     await self._delete_one(key)

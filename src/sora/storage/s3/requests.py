@@ -272,7 +272,7 @@ class S3Requests:
         if isinstance(error, S3Failing) and error.wait > operation.deadline:
             raise self._make_error(f"{name}: {error}; it asks to wait {error.wait:.0f} s", error) from error
         if operation.spent >= operation.deadline:
-            text = f"{name}: no success in {operation.deadline:.0f} s; at last: {error}"
+            text = f"{name}: no success in {operation.deadline:.0f} s; the last error: {error}"
             raise self._make_error(text, error) from error
         log.debug(
             "S3 {operation}: {reason}; trying again",
@@ -326,7 +326,7 @@ class S3Requests:
             self._scheduler.release_slot(slot)
             trouble = self._last_trouble
             cause = trouble if _asks_to_slow_down(trouble) else None
-            raise self._make_error(f"{error}; at last: {trouble}", cause) from None
+            raise self._make_error(f"{error}; the last error: {trouble}", cause) from None
         # All kept connections may be as dead as the stalled one.
         may_reuse = request.is_repeatable and not is_second_copy
         outcome, is_outage, is_alone = "abandoned", False, False

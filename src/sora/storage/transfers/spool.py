@@ -74,7 +74,7 @@ class SpoolFile:
     def read_block(self, block: SpooledBlock) -> bytes:
         """Return the content of a block. Raises `OSError`."""
         if self._file is None:
-            raise OSError("the spool is closed")
+            raise OSError("the temporary file for large messages is closed")
         sealed = os.pread(self._file.fileno(), block.size + _TAG_SIZE, block.slot * _SLOT_SIZE)
         try:
             return self._cipher.decrypt(block.digest, sealed, None)
@@ -105,7 +105,7 @@ class SpoolFile:
             slot = self._free_slots[0] if self._free_slots else len(self._blocks)
             sealed = self._cipher.encrypt(digest, data, None)
             if os.pwrite(file.fileno(), sealed, slot * _SLOT_SIZE) != len(sealed):
-                raise OSError("a block was written only in part")
+                raise OSError("a block of a large message was written only in part to its temporary file")
             if self._free_slots:
                 heapq.heappop(self._free_slots)
             block = self._blocks[digest] = SpooledBlock(digest, slot, len(data))

@@ -33,4 +33,4 @@ async def guard_state(context: JmapContext, type_name: str, if_in_state: str | N
                 yield
                 return
         await aio.sleep(services.clock, pause)
-    raise MethodError("serverUnavailable", "another call with ifInState is still running")
+    raise MethodError("serverUnavailable", "another call with ifInState is still running: try again")

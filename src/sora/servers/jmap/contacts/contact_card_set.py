@@ -122,7 +122,7 @@ class CardSetter(ObjectSetter):
                 return
             if outcome is not CardOutcome.OUTDATED:
                 raise self._describe_refusal(outcome)
-        raise SetError("rateLimit", "other clients keep changing the card")
+        raise SetError("rateLimit", "other clients keep changing the card: try again")
 
     async def _destroy_cards(self, ids: list[str]) -> None:
         context = self.context

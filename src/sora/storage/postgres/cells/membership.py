@@ -129,7 +129,10 @@ class CellAccounts(PostgresAccounts):
             placement = await self._directory.find_placement(domain)
             is_closed = placement is not None and (placement.has_other_names or not placement.is_served)
             if placement is not None and is_closed and self._cell not in (placement.home, *placement.cells):
-                raise Impossible(f"{alias} is in another cell, and its domain is not served or has alias domains")
+                raise Impossible(
+                    f"{alias} cannot be an alias here: its domain is in another cell, "
+                    "and is not served or has alias domains"
+                )
 
     async def _check_not_moved_away(self, address: str, permanent_id: PermanentId) -> None:
         """Raise `AccountExists` if the cell has the left rows of an account that nobody has deleted since."""

@@ -45,7 +45,9 @@ def read_inserted(messages: Sequence[NewMessage], rows: Rows) -> list[InsertedMe
     inserted = []
     for _, outcome in sorted(read_outcomes(messages, rows[0][0]).items()):
         if isinstance(outcome, Exception):
-            raise CommitUnknown("a message was refused that the transaction kept")
+            raise CommitUnknown(
+                "the database reported a message as refused, but kept the transaction: it may have been stored"
+            )
         inserted.append(outcome)
     return inserted
 

@@ -172,7 +172,7 @@ class MessageColumnReader(SqlStore):
                 values = kind.read(column)
                 if len(values) != len(messages.uids):
                     # Without this check, one message could get the text of another.
-                    raise Corrupt("a description holds a NUL")
+                    raise Corrupt("the stored envelope or structure of a message is damaged: it holds a NUL")
                 setattr(messages, name, values)
             if want & SUMMARISED:
                 await self._add_summarised(mailbox, messages, want, later_uids, *columns[-2:])

@@ -280,7 +280,7 @@ class SourceMarks(MoveMarks):
 
     async def _mark_paused_as(self, transaction: DatabaseTransaction, accounts: Collection[int], state: str) -> None:
         if not await self._mark(transaction, accounts, state, PAUSE_TIME):
-            raise Busy("the pause ended before everything was copied")
+            raise Busy("the pause ended before everything was copied: run the move again")
         if await transaction.fetch(_MISSES_EPOCH, self._make_values(accounts)):
             raise Busy("the source's database failed over during the pause")
 
@@ -369,7 +369,7 @@ class TargetMarks(MoveMarks):
             states = await self._lock_marks(transaction, accounts)
             marked = {row[0] for row in await transaction.fetch(_MARKS, values)}
             if served := {row[0] for row in await transaction.fetch(_LOCK_ACCOUNTS, values)} - marked:
-                raise Impossible(f"the target cell serves an account with the id {min(served)}")
+                raise Impossible(f"the target cell already serves an account with the id {min(served)}")
             owners = {row[0] for row in await transaction.fetch(_REPLACED_OWNERS, values)}
             former = {row[0] for row in await transaction.fetch(_TAKE_PERMANENT_IDS, values)}
             if unwanted := owners | former | (states.keys() - set(accounts)):
