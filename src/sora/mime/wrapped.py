@@ -70,7 +70,7 @@ def _read_signed_content(data: bytes, elements_max: int) -> bytes:
             at = piece_end
         elif tag not in (0, _OCTET_STRING | _CONSTRUCTED):
             raise ValueError("the signed content is not a string")
-    raise ValueError("the signed content has too many pieces")
+    raise ValueError("the signed content cannot be read, because its encoding has too many pieces")
 
 
 def _skip_element(data: bytes, at: int, elements_max: int) -> int:

@@ -228,7 +228,7 @@ class StorageCheck:
         known_keys: Deferred[set[str]] | None = self._audit.find_known_keys(old) if old else None
         orphaned_keys = set(old) - (await known_keys if known_keys is not None else set())
         for key in sorted(orphaned_keys):
-            findings.append(CheckFinding("object-orphan", key, f"no body names this object of {sizes[key]} bytes"))
+            findings.append(CheckFinding("object-orphan", key, f"no message uses this object of {sizes[key]} bytes"))
         return findings, f"{_OBJECTS}:{last}"
 
     async def _check_remaining_bodies(self, after: str) -> tuple[list[CheckFinding], str | None]:

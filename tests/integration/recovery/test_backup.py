@@ -192,7 +192,7 @@ class BackupTests(BackupCase):
         repository, name = await self.open_repository(), self.create_database()
         await self.back_up(repository)
         result = await self.run_restore(await choose_backup(repository, None), name)
-        left_out = [warning.partition(" is no ")[0] for warning in result.warnings]
+        left_out = [warning.partition(" is not ")[0] for warning in result.warnings]
         self.assertEqual(left_out, ["accounts.note", "messages.My Tags"])
         self.assertEqual(server().execute(name, "SELECT count(*) FROM messages"), [(1,)])
         added = "SELECT attname FROM pg_attribute WHERE attname = 'My Tags'"

@@ -254,7 +254,7 @@ class MistakeTests(AdminPageTests):
         for mistyped in ("Anna Ben", f"ben {ANNA}"):
             user.fill(forward_address=SALES, forward_targets=mistyped)
             user.click("Save")
-            user.see(f"not '{mistyped}", "#forward-failure")
+            user.see(f"invalid target '{mistyped}", "#forward-failure")
         user.browser.run("history.back()")
         user.browser.wait("document.getElementById('agree')")
         user.click("Discard")
