@@ -28,13 +28,13 @@ def find_distant_uid(uid_next: int) -> int:
 
 @attrs.frozen(kw_only=True)
 class SourceUids:
-    """What is known of the UIDs that the source has assigned in one mailbox."""
+    """The UIDs of one mailbox at the source, and their copies in sora."""
 
     uid_next: int
     listed: Collection[int]
     """The UIDs of the messages that it has now."""
     originals: Mapping[int, int | None]
-    """The UIDs there by those of the copies here; None if the original is gone or has no UID."""
+    """Maps the UID of each copy to that of its original; to None if the original is gone or has no UID."""
     unchecked_from: int
     """Below this UID, a message that is no known copy may be that of a deleted one, or may have been exported."""
 
