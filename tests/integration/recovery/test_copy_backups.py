@@ -20,8 +20,8 @@ rsync() {
 }
 . "$0" copy place
 """
-# Root without this capability is treated as on a share with root_squash.
-WITHOUT_CHOWN = 'exec setpriv --bounding-set=-chown "$0" copy place'
+# Root without this capability is treated as on a share with root_squash. In a container it may be inheritable.
+WITHOUT_CHOWN = 'exec setpriv --bounding-set=-chown --inh-caps=-chown "$0" copy place'
 # The target refuses the file "refused", and rsync goes on with the others.
 WITH_REFUSED_FILE = """
 rsync() {
