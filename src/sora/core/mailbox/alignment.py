@@ -8,6 +8,8 @@ from bisect import bisect_left, bisect_right
 from itertools import count, repeat
 from typing import Final, NamedTuple
 
+MISSING_OCTET: Final = 2
+"""Stands for a message that a column of results lacks, beside their 0 and 1."""
 _RUN_LENGTH_MIN: Final = 64
 """If runs have fewer messages on average, looking up each message in a table is faster."""
 _MISSING: Final = -1
@@ -47,9 +49,9 @@ class ColumnAlignment:
             selected += filler * length if start == _MISSING else values[start : start + length]
         return selected
 
-    def select_octets(self, octets: bytes, *, missing: int = 0) -> bytes:
-        """Do what `select_values` does for one octet for each message."""
-        return self.select_values(array("B", octets), missing=missing).tobytes()
+    def select_octets(self, octets: bytes) -> bytes:
+        """Return the octet of each wanted UID, given one for each of `uids`. Other UIDs get `MISSING_OCTET`."""
+        return self.select_values(array("B", octets), missing=MISSING_OCTET).tobytes()
 
 
 def _match_runs(wanted: "array[int]", uids: "array[int]") -> list[_AlignedRun] | None:

@@ -5,7 +5,7 @@ from random import Random
 
 from twisted.trial import unittest
 
-from sora.core.mailbox.alignment import ColumnAlignment
+from sora.core.mailbox.alignment import MISSING_OCTET, ColumnAlignment
 
 SHARES_MISSING = (0, 0.002, 0.05, 0.5, 1)
 
@@ -30,4 +30,4 @@ class AlignmentTests(unittest.SynchronousTestCase):
 
     def test_columns_with_equal_ends_and_other_messages_between_are_told_apart(self):
         alignment = ColumnAlignment(array("I", [1, 2, 4, 5]), array("I", [1, 3, 4, 5]))
-        self.assertEqual(alignment.select_octets(b"acde", missing=ord("-")), b"a-de")
+        self.assertEqual(alignment.select_octets(b"acde"), b"a%cde" % MISSING_OCTET)
