@@ -23,6 +23,11 @@ ID_RANGE_BITS = 40
 """Cell n takes its ids from n * 2**40 on. Ids stay below 2**48, because advisory locks use the upper bits."""
 
 
+def format_own_unique_id(uid_validity: int, uid: int) -> str:
+    """Return the POP3 unique id of a message that has none from another server. It is never used for another one."""
+    return f"{uid_validity}.{uid}"
+
+
 def find_newest_ids(ids: Sequence[int]) -> tuple[int, ...]:
     """Return the greatest id from each cell, descending. Rows move with their ids, so only those of one cell rise."""
     newest = [max(ids, default=0)]

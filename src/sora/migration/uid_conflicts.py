@@ -10,7 +10,7 @@ from typing import Final
 
 import attrs
 
-from sora.core.ids import UID_MAX
+from sora.core.ids import UID_MAX, format_own_unique_id
 from sora.core.mailbox.names import INBOX
 from sora.mail.account_report import AccountReport
 from sora.mail.storing.importing import IMPORT_ACTOR
@@ -75,7 +75,7 @@ async def _keep_unique_ids(store: MailStore, mailbox: MailboxRow, moved: Mapping
     for old, new in moved.items():
         if old in foreign:
             kept[new] = foreign[old]
-        elif (own := f"{mailbox.uid_validity}.{old}") not in taken:
+        elif (own := format_own_unique_id(mailbox.uid_validity, old)) not in taken:
             kept[new] = own
     if kept:
         await store.messages.set_foreign_unique_ids(mailbox.id, kept)

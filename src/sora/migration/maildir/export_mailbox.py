@@ -16,6 +16,7 @@ from twisted.internet.defer import Deferred
 
 from sora import aio
 from sora.core.errors import NoSuchMessage
+from sora.core.ids import format_own_unique_id
 from sora.core.mailbox.names import INBOX
 from sora.mail.account_report import AccountReport
 from sora.mail.storing.importing import ExportedMessage, MailboxExporter
@@ -351,7 +352,7 @@ class MailboxExport:
             name = None
             if row.name == INBOX:
                 # POP3 clients must see the same unique ids as here.
-                name = names.get(uid, f"{row.uid_validity}.{uid}")
+                name = names.get(uid, format_own_unique_id(row.uid_validity, uid))
                 name = None if name == default(uid, row.uid_validity, "") else name
             former_entry = before.find_entry(file)
             entries[uid] = (

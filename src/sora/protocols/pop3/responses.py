@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from sora.core import errors, limits
+from sora.core.ids import format_own_unique_id
 from sora.core.mailbox.inbox_snapshot import InboxSnapshot
 
 END_LINE: Final = b".\r\n"
@@ -140,6 +141,5 @@ def format_uidl_lines(drop: InboxSnapshot) -> Iterator[bytes]:
 
 
 def _format_unique_id(drop: InboxSnapshot, uid: int) -> bytes:
-    # `UIDVALIDITY.UID` is never reused for another message.
     name = drop.unique_ids.get(uid)
-    return b"%d.%d" % (drop.uid_validity, uid) if name is None else name.encode("ascii", "replace")
+    return (format_own_unique_id(drop.uid_validity, uid) if name is None else name).encode("ascii", "replace")
