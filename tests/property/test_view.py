@@ -146,6 +146,8 @@ class ViewFollower:
         assert fetched == [uid for uid in self.list if uid in mail and mail[uid][1] > since]
         for uid in self.list:
             assert view.facts(uid)[:2] == mail[uid] if uid in mail else view.flags(uid) == self.flags[uid]
+        searched = view.make_columns(self.server.version)
+        assert list(zip(searched.flags, searched.modseqs, strict=True)) == [view.facts(uid)[:2] for uid in self.list]
         self.flags.update({uid: view.flags(uid) for uid in fetched})
         view.record_fetch(view.find_unannounced_changes(changed))
         assert self.apply_updates(ExpungePolicy.FORBIDDEN).isdisjoint(fetched)

@@ -5,6 +5,7 @@ from array import array
 from twisted.trial import unittest
 
 from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
+from sora.core.mailbox import alignment
 from sora.core.mailbox.version import HISTORY_MAX, HISTORY_UIDS_MAX, MailboxVersion, find_adjacent, find_positions
 from sora.core.mailbox.view import ExpungePolicy, OwnStoreChange, SessionView
 from sora.core.uidset import STAR, UidSet
@@ -58,6 +59,15 @@ class SetBackTests(unittest.SynchronousTestCase):
         view = SessionView(before, recent_from=9)
         view.take_flags(before.replace(20, uids=back.uids, flags=back.flags, modseqs=back.modseqs, keywords={}))
         self.assertEqual((view.flags(1), view.flags(3)), (0, SEEN))
+
+
+class SearchColumnTests(unittest.SynchronousTestCase):
+    def test_first_search_after_scattered_expunges_builds_no_table_of_all_messages(self):
+        self.patch(alignment, "_look_up_places", lambda *_: self.fail("the table was built"))
+        before = apply_changes(version(*range(1, 1001)), {2: FLAGGED})
+        view = SessionView(before, recent_from=2000)
+        messages = view.make_columns(apply_changes(before, {3: SEEN, 1001: SEEN}, vanished=range(2, 1000, 2)))
+        self.assertEqual((messages.uids, list(messages.flags)), (before.uids, [0, FLAGGED, SEEN, *[0] * 997]))
 
 
 class MessageNumberTests(unittest.SynchronousTestCase):
