@@ -56,6 +56,8 @@ _HALVED: Final = 2_000
 """For more undecided messages, two simultaneous queries search one half each."""
 _NAMED_MAX: Final = 100_000
 """UIDs that one query may name; more would take too long to write and to parse."""
+_PAUSE_FROM: Final = 20_000
+"""After so many matches were collected, other sessions get a turn, because caching them takes as long again."""
 _EXACT: Final = 100
 _IN_SUBJECT: Final = 60
 _SCATTERED: Final = 20
@@ -100,6 +102,7 @@ class Searcher:
         self._reader = MessageReader(messages, bodies)
         self._background = background
         self._now = now
+        self._pause = pause
         self._shared_cache = shared_cache or SharedSearchCache()
         self.forget_count = 0
         """How often stored texts have changed. Results that others keep are valid for one value."""
@@ -170,6 +173,8 @@ class Searcher:
         if undecided:
             uids = _merge_uids(uids, await self._search_bodies(mailbox, view, resolved, undecided))
         is_new = view_result.undecided_count and (not view_result.complete or view_result.has_asked_packs)
+        if is_new and len(uids) >= _PAUSE_FROM and self._pause is not None:
+            await self._pause()
         if is_new and among is None and question is not None and forget_count == self._answers.forget_count:
             self._answers.store_search_result(
                 edition, question, view_result.searched, uids, checked_count=view_result.undecided_count
