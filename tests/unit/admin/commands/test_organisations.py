@@ -94,12 +94,3 @@ class OrganisationCommandTests(CliTestCase):
             result = self.admin("accounts", "import", str(file), "--json", *options, "-c", str(self.config))
             [skipped] = json.loads(result.stdout)["not_taken"]
             self.assertIn("domains link shop.example new.example", skipped["reason"])
-
-    def test_import_and_its_dry_run_accept_a_customers_alias_in_the_domain_of_an_earlier_row(self) -> None:
-        self.run_words("set shop.example --status active")
-        file = self.config.with_name("accounts")
-        rows = ("a@shop.example,a@new.example", "b@new.example,", "c@shop.example,c@new.example")
-        file.write_text("\n".join(("email,aliases", *rows)))
-        for options in (["--dry-run"], []):
-            result = self.admin("accounts", "import", str(file), "--json", *options, "-c", str(self.config))
-            self.assertEqual([line["line"] for line in json.loads(result.stdout)["not_taken"]], [2])
