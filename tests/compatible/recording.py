@@ -33,6 +33,7 @@ from tests.support.waiting import wait_until
 _HOST: Final = "127.0.0.1"
 _KEY: Final = "the-key-of-the-operator"
 _BASES: Final = {"admin-api": "/api/v1", "user-api": "/user/v1"}
+_LOG_READERS: Final = ("trace_message", "messages trace", "get_audit", "audit")
 _CONFIGURATION: Final = """
 [process]
 hostname = "mail.example.org"
@@ -151,7 +152,7 @@ class RecordedServer:
         # A server writes the trace and the audit log with a delay, or when it stops.
         self._restart_server()
         self._snapshot = RowSnapshot(database)
-        self._has_late_records = False
+        self._last_action = ""
 
     def _find_deferred_message(self) -> int | None:
         queue = self._ask_as_operator("GET", "/relay/queue?status=pending")["messages"]
@@ -168,11 +169,9 @@ class RecordedServer:
         self._start_server()
 
     def _remove_late_records(self) -> None:
-        """Remove the trace that the server writes after the rows were put back. Its records depend on timing."""
-        if self._has_late_records:
-            self._restart_server()
-            self._snapshot.restore_rows()
-            self._has_late_records = False
+        """Remove what earlier calls add to the trace and the audit log. The server writes that with a delay."""
+        self._restart_server()
+        self._snapshot.restore_rows()
 
     def _send_request(self, interface: str, method: str, path: str, headers: dict[str, str], body: Any) -> Any:
         return request((_HOST, self._ports[interface]), method, _BASES[interface] + path, headers, body)[:2]
@@ -200,8 +199,9 @@ class RecordedServer:
     def record_call(self, call: SampleCall, headers: dict[str, str]) -> dict[str, Any]:
         """Return the status and the fields of a call's answer and, after a change, the places of new messages."""
         values = json.loads(json.dumps(call.values).replace(MESSAGE_ID, self._message_id))
-        if call.action in ("trace_message", "messages trace"):
+        if call.action in _LOG_READERS and call.action != self._last_action:
             self._remove_late_records()
+        self._last_action = call.action
         if call.interface == "command":
             status, answer = self._run_command(call, values)
         else:
@@ -266,7 +266,6 @@ class RecordedServer:
         queue = self._ask_as_operator("GET", f"/relay/queue?after={self._last_queued}")["messages"]
         places["the relay"] = [f"{one['reason']} to {one['recipient']}" for one in queue]
         self._snapshot.restore_rows()
-        self._has_late_records = True
         return {address: sorted(found) for address, found in places.items()}
 
 
