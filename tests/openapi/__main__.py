@@ -7,6 +7,7 @@ import sys
 import urllib.request
 from pathlib import Path
 
+from tests.openapi.schemas import forbid_undocumented_fields
 from tests.support.lab import Lab
 from tests.support.programs import free_ports
 
@@ -42,6 +43,7 @@ def run_schemathesis(program: str, name: str, place: str, arguments: tuple[str, 
     request.add_header("Authorization", f"Bearer {credentials.get('KEY', '')}")
     with urllib.request.urlopen(request, timeout=60) as answer:  # noqa: S310
         document = json.load(answer)
+    forbid_undocumented_fields(document["components"])
     file = Path(os.environ.get("TMPDIR", "/tmp"), f"{name}.json")
     file.write_text(json.dumps(document))
     command = [program, "--config-file", str(HERE / f"{name}.toml"), "run", str(file), "--url", base, *arguments]

@@ -24,7 +24,7 @@ _PROBLEM_SCHEMA: Final = {
     "description": "Why a request is refused (RFC 9457).",
     "properties": {
         "title": {"type": "string"},
-        "status": {"type": "integer"},
+        "status": {"type": "integer", "format": "int64"},
         "detail": {"type": "string"},
         "code": {"type": "string"},
         "outage": {"type": "boolean", "description": "The object store is throttling or away, so waiting may help."},
@@ -34,10 +34,12 @@ _PROBLEM_SCHEMA: Final = {
                 "type": "object",
                 "properties": {"field": {"type": "string"}, "detail": {"type": "string"}},
                 "required": ["field", "detail"],
+                "additionalProperties": True,
             },
         },
     },
     "required": ["title", "status", "detail"],
+    "additionalProperties": True,
 }
 _PROBLEM_RESPONSE: Final[dict[str, Any]] = {
     "description": "The request is refused.",

@@ -9,7 +9,7 @@ from sora.administration.operations.storage_check import make_storage_check
 from sora.administration.parameters import PAGE_SIZE, page_size
 from sora.core.ids import BodyId
 from sora.rest.operation import OperationList, body, query
-from sora.rest.value_kinds import BOOLEAN, integer, list_of
+from sora.rest.value_kinds import BOOLEAN, integer, list_of, nullable
 from sora.storage.interfaces.uploads import FailedUpload
 
 OPERATIONS = OperationList()
@@ -89,7 +89,7 @@ async def list_failed_uploads(caller: AdministrationCaller, command: ListFailedU
 @attrs.frozen
 class RetryUploads:
     ids: tuple[int, ...] | None = body(
-        list_of(integer(1), IDS_MAX), "The ids of the uploads, from the list; by default all.", None
+        nullable(list_of(integer(1), IDS_MAX)), "The ids of the uploads, from the list; by default all.", None
     )
 
 

@@ -6,8 +6,9 @@ from typing import Any, get_args, get_type_hints
 import attrs
 
 from sora.administration.operations.table import OPERATIONS
-from sora.rest.operation import Operation
+from sora.rest.operation import Operation, ValuePlace, find_values
 from sora.servers.user_api.table import OPERATIONS as USER_OPERATIONS
+from tests.openapi.schemas import forbid_undocumented_fields, list_json_objects
 from tests.unit.servers.admin_api.api_case import ApiTestCase
 from tests.unit.servers.user_api.user_api_case import UserApiTestCase
 
@@ -38,6 +39,35 @@ class OpenApiChecks:
         self.assertGreater(len(found), 20)
         self.assertEqual({name: kinds for name, kinds in found.items() if len(kinds) > 1}, {})
 
+    def list_schemas(self: Any, value: Any, json_type: str) -> list[dict[str, Any]]:
+        schemas = [one for one in list_json_objects(value) if one.get("type") == json_type]
+        self.assertGreater(len(schemas), 20)
+        return schemas
+
+    def test_no_text_has_a_choice_that_generators_take_for_a_choice_of_types(self: Any) -> None:
+        texts = self.list_schemas(self.call_ok("GET", "/openapi.json"), "string")
+        self.assertEqual([one for one in texts if one.keys() & {"anyOf", "oneOf"}], [])
+
+    def test_all_integers_are_declared_with_64_bits(self: Any) -> None:
+        integers = self.list_schemas(self.call_ok("GET", "/openapi.json"), "integer")
+        self.assertEqual([one for one in integers if one.get("format") != "int64"], [])
+
+    def test_answers_allow_new_fields_except_in_the_document_for_schemathesis(self: Any) -> None:
+        components = self.call_ok("GET", "/openapi.json")["components"]
+        answers = [one for one in self.list_schemas(components, "object") if "properties" in one]
+        self.assertEqual([one for one in answers if one.get("additionalProperties") is not True], [])
+        forbid_undocumented_fields(components)
+        self.assertEqual({one["additionalProperties"] for one in answers}, {False})
+
+    def test_optional_list_that_a_java_client_sends_empty_means_the_same_as_a_missing_one(self: Any) -> None:
+        commands = [operation.command for operation in self.operations]
+        while commands:
+            for name, (value, default) in find_values(command := commands.pop()).items():
+                commands += filter(None, [value.kind.members])
+                is_optional = value.place is ValuePlace.BODY and default is not attrs.NOTHING
+                if is_optional and value.kind.schema.get("type") == "array":
+                    self.assertEqual(value.kind.parse([]), default, f"{command.__name__}.{name} must be nullable")
+
 
 class OpenApiTests(OpenApiChecks, ApiTestCase):
     operations = OPERATIONS
@@ -61,6 +91,21 @@ class OpenApiTests(OpenApiChecks, ApiTestCase):
         self.call_ok("POST", "/accounts", {"email": "ann@example.org"})
         for body in ({}, {"password": "a", "password_hash": "b"}):
             self.refused(422, "PUT", "/accounts/ann@example.org", body)
+
+    def test_profile_change_keeps_the_forward_if_targets_is_null_and_ends_it_if_empty(self) -> None:
+        for name in ("ann", "bob"):
+            self.call_ok("POST", "/accounts", {"email": f"{name}@example.org"})
+        self.call_ok("PATCH", "/profiles/ann@example.org", {"targets": ["bob@example.org"]})
+        self.call_ok("PATCH", "/profiles/ann@example.org", {"name": "Ann", "targets": None})
+        self.assertEqual(self.call_ok("GET", "/forwards/ann@example.org")["targets"], ["bob@example.org"])
+        self.call_ok("PATCH", "/profiles/ann@example.org", {"targets": []})
+        self.refused(404, "GET", "/forwards/ann@example.org")
+
+    def test_suspension_with_null_for_the_left_lists_and_groups_is_no_leaving(self) -> None:
+        self.call_ok("POST", "/accounts", {"email": "ann@example.org"})
+        change = {"status": "suspended", "left_lists": None, "left_groups": None}
+        self.call_ok("PATCH", "/profiles/ann@example.org", change)
+        self.assertEqual(self.call_ok("GET", "/accounts/ann@example.org")["state"], "suspended")
 
     def test_integer_field_of_the_admin_api_accepts_a_float_without_a_fraction(self) -> None:
         self.call_ok("POST", "/uploader/resolve", {"limit": 7.0})
