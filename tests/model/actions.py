@@ -109,7 +109,8 @@ async def fetch(comparison: ModelComparison, client: ModelClient, first: int, se
         for uid in uids if contents != contents_before else ():
             client.mailbox.messages[uid].flags.add(SEEN)
         return
-    lines = {int(match[1]): line for line in answer.untagged if (match := re.search(rb"UID (\d+) BODY", line))}
+    with_bodies = [line for line in answer.untagged if b"BODY[" in line]
+    lines = {int(match[1]): line for line in with_bodies if (match := re.search(rb"\bUID (\d+)", line))}
     for uid in uids:
         text = _make_message(client.mailbox.messages[uid].text_number)
         if only_subject:

@@ -4,7 +4,9 @@ import re
 from typing import Any
 
 _LITERAL = re.compile(rb"\{(\d+)\}\Z")
-_VALUE = re.compile(rb'([A-Z0-9.]+(?:\[[^\]]*\])?(?:<\d+>)?) (?:~?\{(\d+)\}\r\n|"((?:[^"\\]|\\.)*)"|(NIL)|(\d+))')
+_VALUE = re.compile(
+    rb'([A-Z0-9.]+(?:\[[^\]]*\])?(?:<\d+>)?) (?:~?\{(\d+)\}\r\n|"((?:[^"\\]|\\.)*)"|(NIL)|(\d+)|\(([^()]*)\))'
+)
 
 
 class ImapClient:
@@ -50,10 +52,11 @@ class ImapClient:
         return untagged
 
     async def fetch(self, uid: int, items: bytes) -> dict[bytes, bytes | int | None]:
-        """Fetch items of one message by UID; strings as octets, NIL as None. Later responses are ignored."""
+        """Fetch items of one message by UID; strings as octets, NIL as None. Flags and later responses are ignored."""
         found = parse_fetch_values((await self.ok(b"UID FETCH %d (%b)" % (uid, items)))[0])
         if found.pop(b"UID") != uid:
             raise AssertionError("another message was answered")
+        found.pop(b"FLAGS", None)
         return found
 
     async def hang_up(self) -> None:
@@ -62,7 +65,7 @@ class ImapClient:
 
 
 def parse_fetch_values(line: bytes) -> dict[bytes, bytes | int | None]:
-    """Read a FETCH response whose values are strings, numbers and NIL."""
+    """Read a FETCH response whose values are strings, numbers, flags and NIL, in any order."""
     head = re.match(rb"\* \d+ FETCH \(", line)
     if head is None:
         raise AssertionError(f"no FETCH response: {line[:80]!r}")
@@ -72,10 +75,12 @@ def parse_fetch_values(line: bytes) -> dict[bytes, bytes | int | None]:
         if match is None:
             raise AssertionError(f"not understood: {line[at : at + 80]!r}")
         at = match.end()
-        name, size, quoted, nil, number = match.groups()
+        name, size, quoted, nil, number, flags = match.groups()
         if size is not None:
             found[name] = line[at : at + int(size)]
             at += int(size)
+        elif flags is not None:
+            found[name] = flags
         elif nil is not None:
             found[name] = None
         else:

@@ -2,7 +2,7 @@
 
 import binascii
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from itertools import chain
 from typing import Final
 
@@ -51,6 +51,12 @@ EMPTY_ENVELOPE: Final = b"(NIL NIL NIL NIL NIL NIL NIL NIL NIL NIL)"
 _QUOTED_MAX: Final = 1_000
 _LISTS: Final = (b"from", b"sender", b"reply-to", b"to", b"cc", b"bcc")
 _SHOWN: Final = frozenset((*_LISTS, b"date", b"subject", b"in-reply-to", b"message-id"))
+_LITERAL_OR_GLOBAL_TYPE: Final = re.compile(
+    rb'\{(?P<octets>\d{1,9})\}\r\n|\((?<!\d \()(?i:"message" (?P<subtype>"global"))(?= \(| NIL)'
+)
+"""Other lists can begin with these words. But an envelope follows a size, and the rest go on with a string or end."""
+_RENAMING_STEP: Final = 32_768
+"""Octets of literals after which the caller can let other sessions run."""
 
 
 @prefer_compiled
@@ -155,6 +161,25 @@ def write_body_structures(parsed: ParsedMessage) -> tuple[bytes, bytes]:
     while endings:
         _end_part(full, short, endings.pop())
     return b"".join(full), b"".join(short)
+
+
+def may_have_global_part(structure: bytes) -> bool:
+    """Tell quickly whether `rename_global_parts` could change a structure."""
+    return b'"message" "global"' in structure.lower()
+
+
+def rename_global_parts(structure: bytes) -> Iterator[bytes]:
+    """Yield a result of `write_body_structures` in pieces, with message/rfc822 as the type of each message/global."""
+    yielded = position = 0
+    while match := _LITERAL_OR_GLOBAL_TYPE.search(structure, position):
+        position = match.end() + int(match["octets"] or 0)
+        if match["subtype"]:
+            yield structure[yielded : match.start("subtype")] + b'"rfc822"'
+            yielded = position
+        elif position - yielded > _RENAMING_STEP:
+            yield structure[yielded:position]
+            yielded = position
+    yield structure[yielded:]
 
 
 def _end_part(full: list[bytes], short: list[bytes], ending: tuple[bytes, bytes]) -> None:

@@ -123,7 +123,7 @@ class CommandTable:
         `utf8`: the client has enabled UTF-8 (RFC 6855, RFC 9051). `one_charset`: SEARCH may name no charset
         (RFC 6855 3).
         Raises `CommandRefused` for an unknown command and `ImapSyntaxError` (both BAD), and `LimitReached`,
-        `CharsetUnknown` and `MailboxNameInvalid` (NO).
+        `CharsetUnknown`, `Impossible` and `MailboxNameInvalid` (NO).
         """
         row = self._rows_by_name.get(event.name)
         if row is None:

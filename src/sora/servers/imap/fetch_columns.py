@@ -14,12 +14,14 @@ from sora.protocols.imap import responses
 from sora.protocols.imap.fetch_parse import (
     BodySection,
     FetchAttribute,
-    FetchItem,
 )
 from sora.servers.imap.fetch_items import (
     FORMATS,
+    STRUCTURE_ITEMS,
     Column,
+    convert_to_rev1,
     format_fetch_answers,
+    put_empty_sections_last,
 )
 from sora.servers.imap.fetch_plan import FetchPlan
 from sora.servers.imap.fetch_reading import are_all_present
@@ -73,7 +75,7 @@ async def send_columns(
             if None in listed.headers:
                 break
             session.progress.done, session.progress.goal = done, count
-            texts = await _format_stored_items(session, plan.stored_items, listed)
+            texts = await _format_stored_items(session, plan, listed)
             if fills_cache:
                 item_cache.keep(mailbox_row, plan.cache_key, listed.uids, texts, generation=generation)
             messages = _omit_expunged(targets[done : done + page_size], listed)
@@ -136,17 +138,24 @@ def format_cached_columns(session: ImapSession, plan: FetchPlan, targets: Messag
     return _format_columns(session, plan, targets, texts)
 
 
-async def _format_stored_items(session: ImapSession, items: Sequence[FetchItem], listed: ListedMessages) -> list[bytes]:
+async def _format_stored_items(session: ImapSession, plan: FetchPlan, listed: ListedMessages) -> list[bytes]:
     """Return the stored items of each message as one text."""
     formats: list[bytes] = []
     columns: list[Column] = []
+    items, has_empty_section = plan.stored_items, False
     for item in items:
         if isinstance(item, FetchAttribute):
             formats.append(FORMATS[item].text)
             columns.append(FORMATS[item].make_column(listed))
+            if plan.renames_global and item in STRUCTURE_ITEMS:
+                columns[-1] = await convert_to_rev1(session, columns[-1])
         elif isinstance(item, BodySection):
             formats.append(b"%b")
             columns.append(await _format_headers(session, item, listed))
+            has_empty_section |= responses.piece_section(item.name, b"") in columns[-1]
+    if has_empty_section:
+        rows = zip(*(map(text.__mod__, column) for text, column in zip(formats, columns, strict=True)), strict=True)
+        return [b" ".join(put_empty_sections_last(items, pieces)) for pieces in rows]
     return list(map(b" ".join(formats).__mod__, zip(*columns, strict=True)))
 
 

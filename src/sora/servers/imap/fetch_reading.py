@@ -1,6 +1,6 @@
 """Reads complete messages and marks them as seen, for all routes of FETCH."""
 
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 
 from sora.core.errors import StorageFull
 from sora.core.flags import SEEN, FlagChangeMode
@@ -11,6 +11,7 @@ from sora.mail.reading.message_reader import MessageSpanChooser, ReadMessage, Wh
 from sora.protocols.imap.fetch_parse import (
     FetchAttribute,
 )
+from sora.servers.imap.fetch_items import FORMATS, make_view_column
 from sora.servers.imap.fetch_plan import FetchPlan
 from sora.servers.imap.selected_mailbox import SelectedMailbox
 from sora.servers.imap.session import ImapSession
@@ -48,28 +49,51 @@ def read_bodies_in_pages(
     )
 
 
-async def mark_seen(session: ImapSession, plan: FetchPlan, page: Iterable[ReadMessage]) -> None:
+async def mark_seen(session: ImapSession, page: Iterable[ReadMessage]) -> dict[int, int]:
     """Set \\Seen on the readable messages of a page that is about to be sent (RFC 3501 6.4.5).
 
-    The answers show the new flag if FLAGS was requested; otherwise it is announced after them. The present flags
-    decide, not those that the client knows, because another session may have removed \\Seen.
+    Returns the new MODSEQs of the marked messages, by UID. The present flags decide, not those that the client knows,
+    because another session may have removed \\Seen.
     """
     selected = session.selected_mailbox
     version = selected.mailbox.version
     uids = [message.row.uid for message in page if not isinstance(message.data, Exception)]
     unseen_uids = tuple(uid for uid in uids if (at := version.index(uid)) >= 0 and not version.flags[at] & SEEN)
     if not unseen_uids:
-        return
+        return {}
     try:
         change = FlagChange(unseen_uids, FlagChangeMode.ADD, SEEN, ())
         stored = (await session.services.changer.store(selected.mailbox, [change], session.signed_in_user.address))[0]
     except StorageFull as error:
         # Mail stays readable when the storage is full.
         session.log.info("\\Seen could not be set: {error}", event="seen-unset", error=error)
-        return
-    if FetchAttribute.FLAGS in plan.items:
-        selected.view.record_store(
-            OwnStoreChange(stored.columns.uids, stored.columns.modseqs, FlagChangeMode.ADD, SEEN),
-            version=selected.mailbox.version,
-            silent=False,
-        )
+        return {}
+    selected.view.take_flags(selected.mailbox.version)
+    return dict(zip(stored.columns.uids, stored.columns.modseqs, strict=True))
+
+
+def format_new_flags(session: ImapSession, plan: FetchPlan, marked: Mapping[int, int]) -> dict[int, bytes]:
+    """Return the items that the answers of marked messages get beyond the requested ones, by UID.
+
+    Programs would take a second answer with only the flags for another message.
+    """
+    if not marked or FetchAttribute.FLAGS in plan.view_items:
+        return {}
+    items = [FetchAttribute.FLAGS]
+    if session.condstore:
+        # RFC 7162 3.2.4
+        items = [*(() if session.uid_only else (FetchAttribute.UID,)), *items, FetchAttribute.MODSEQ]
+        items = [item for item in items if item not in plan.view_items]
+    uids = sorted(marked)
+    numbers = session.selected_mailbox.view.find_numbers(uids)
+    text = b" ".join([FORMATS[item].text for item in items])
+    columns = [make_view_column(session, item, numbers, uids) for item in items]
+    return dict(zip(uids, map(text.__mod__, zip(*columns, strict=True)), strict=True))
+
+
+def record_answered_flags(session: ImapSession, marked: Mapping[int, int]) -> None:
+    """Record that answers show the new \\Seen of marked messages. That of any others is announced after the answers."""
+    if marked:
+        selected = session.selected_mailbox
+        change = OwnStoreChange(list(marked), list(marked.values()), FlagChangeMode.ADD, SEEN)
+        selected.view.record_store(change, version=selected.mailbox.version, silent=False)

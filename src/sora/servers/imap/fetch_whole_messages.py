@@ -1,7 +1,7 @@
 """The route of FETCH for complete messages, which are sent without being parsed."""
 
 from array import array
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from sora.core.mailbox.targets import MessageTargets
@@ -16,7 +16,7 @@ from sora.servers.imap.fetch_items import (
     make_view_column,
 )
 from sora.servers.imap.fetch_plan import FetchPlan
-from sora.servers.imap.fetch_reading import mark_seen, read_bodies_in_pages
+from sora.servers.imap.fetch_reading import format_new_flags, mark_seen, read_bodies_in_pages, record_answered_flags
 from sora.servers.imap.fetch_sections import SkippedMessages, send_each_message
 from sora.servers.imap.session import ImapSession
 from sora.storage.interfaces.model import ListedMessages
@@ -32,15 +32,16 @@ async def send_whole_messages(
 ) -> None:
     """Send complete messages in batches, so that each octet of a body is copied once."""
     async for page in read_bodies_in_pages(session, targets):
-        if plan.sets_seen:
-            await mark_seen(session, plan, page)
         bodies = page.readable_bodies
         if bodies is None:
             await send_each_message(session, plan, page, skipped)
             continue
+        marked = await mark_seen(session, page) if plan.sets_seen else {}
+        record_answered_flags(session, marked)
+        new_flags = format_new_flags(session, plan, marked)
         octets = sum(map(len, bodies))
         session.peak_message_octets = max(session.peak_message_octets, octets)
-        batches = _join_batches(*_format_whole_messages(session, plan, page, bodies))
+        batches = _join_batches(*_format_whole_messages(session, plan, page, bodies, new_flags))
         if octets <= SMALL_MESSAGE_MAX:
             for batch in batches:
                 await session.send_paced(batch)
@@ -64,7 +65,7 @@ def _join_batches(pieces: list[bytes], sizes: list[int]) -> Iterator[bytes]:
 
 
 def _format_whole_messages(
-    session: ImapSession, plan: FetchPlan, page: WholeMessages, bodies: Sequence[bytes]
+    session: ImapSession, plan: FetchPlan, page: WholeMessages, bodies: Sequence[bytes], new_flags: Mapping[int, bytes]
 ) -> tuple[list[bytes], list[int]]:
     """Return four pieces for each message (first line, trace header, body, last line), and the size of each message."""
     numbers = session.selected_mailbox.view.find_numbers(page.uids)
@@ -82,9 +83,13 @@ def _format_whole_messages(
                 columns.append(make_view_column(session, item, numbers, page.uids))
     word, keys = (responses.UIDFETCH, page.uids) if session.uid_only else (responses.FETCH, numbers)
     before, after = slice(plan.leading_item_count), slice(plan.leading_item_count, None)
-    first_line = b"* %%d %b (%b {%%d}\r\n" % (word, b" ".join([*formats[before], plan.body_item_name]))
+    body_format, leading_columns = plan.body_item_name, columns[before]
+    if new_flags:
+        body_format = b"%b" + body_format
+        leading_columns.append([new_flags[uid] + b" " if uid in new_flags else b"" for uid in page.uids])
+    first_line = b"* %%d %b (%b {%%d}\r\n" % (word, b" ".join([*formats[before], body_format]))
     pieces = [b")\r\n"] * (4 * len(sizes))
-    pieces[::4] = map(first_line.__mod__, zip(keys, *columns[before], sizes, strict=True))
+    pieces[::4] = map(first_line.__mod__, zip(keys, *leading_columns, sizes, strict=True))
     pieces[1::4] = page.traces
     pieces[2::4] = bodies
     if formats[after]:
@@ -103,4 +108,4 @@ def format_cached_message(session: ImapSession, plan: FetchPlan, target: Message
     reader.item_cache.count_hits(1)
     selected.sequential_reading.record_command(target.runs[0][0], target.runs[0][0])
     session.peak_message_octets = max(session.peak_message_octets, len(bodies[0]))
-    return b"".join(_format_whole_messages(session, plan, page, bodies)[0])
+    return b"".join(_format_whole_messages(session, plan, page, bodies, {})[0])

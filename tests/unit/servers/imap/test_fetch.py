@@ -13,7 +13,7 @@ class RouteTests(SynchronousTestCase):
     def assert_route(self, route: FetchRoute, *item_lists: str, peek: bool = False) -> None:
         for items in item_lists:
             command = COMMANDS.parse(parse_whole_line(f"a FETCH 1 ({items})\r\n".encode()))[1]
-            self.assertIs(make_plan(command.items, peek=peek).route, route, items)
+            self.assertIs(make_plan(command.items, peek=peek, rev2=False).route, route, items)
 
     def test_fetch_without_body_items_reads_only_metadata(self) -> None:
         self.assert_route(
