@@ -87,6 +87,8 @@ def known_hashes() -> dict[str, str]:
         "PBKDF2": f"{{PBKDF2}}$1$2QM6vXu6QIWS$1000${derived}",
         "pbkdf2-sha256": f"$pbkdf2-sha256$1000${salt}${adapted.rstrip('=').replace('+', '.')}",
         "ARGON2ID": "{ARGON2ID}" + argon2(PASSWORD),
+        "ARGON2": "{ARGON2}" + argon2(PASSWORD),
+        "ARGON2 with the variant i": "{ARGON2}" + argon2(PASSWORD, "I"),
         "bare argon2": argon2(PASSWORD),
     }
 
@@ -220,7 +222,7 @@ class NewHashTests(unittest.SynchronousTestCase):
 
     def test_weak_password_hashes_are_reported_as_needing_a_rehash(self) -> None:
         needs = {name: passwords.needs_rehash(hash, COST) for name, hash in known_hashes().items()}
-        strong = {"BLF-CRYPT", "lower case", "CRYPT", "2a", "2y", "ARGON2ID", "bare argon2"}
+        strong = {"BLF-CRYPT", "lower case", "CRYPT", "2a", "2y", "ARGON2ID", "ARGON2", "bare argon2"}
         self.assertEqual({name for name, needed in needs.items() if not needed}, strong)
         self.assertTrue(passwords.needs_rehash(known_hashes()["2a"], COST + 1))
 
