@@ -39,7 +39,7 @@ DEFAULT_STAGING: Final = "/var/lib/sora/dovecot"
     default=DEFAULT_STAGING,
     show_default=True,
     metavar="FOLDER",
-    help="The folder for copies of mail in other formats (mdbox, sdbox). Dovecot's mail user must be able to write it.",
+    help="The folder for copies of mail in other formats (mdbox, sdbox). Dovecot's mail user must be able to enter it.",
     type=RECORDED_TEXT,
 )
 @exclude_option
@@ -89,12 +89,14 @@ def migrate_dovecot(
     from sora.migration.maildir import dovecot, move_directions, moves
     from sora.migration.maildir.import_options import ImportOptions
     from sora.migration.maildir.move_record import list_omitted_users
+    from sora.migration.maildir.staged_copy import remove_private_folders
     from sora.migration.safe_files import PathUnreadable
 
     if everybody is bool(users):
         raise click.UsageError("name users with --user, or use --all")
     configuration = invocation.load_configuration()
     plan = _make_plan(configuration.list_backend_names(), backend, back=back, despite=despite, dry_run=dry_run)
+    remove_private_folders(staging)
     source = dovecot.Dovecot(dovecot_config)
     try:
         user_names = source.list_users() if everybody else users

@@ -8,6 +8,7 @@ contain are written as a backslash and two hexadecimal digits, as with Dovecot's
 import os
 import re
 import unicodedata
+from collections.abc import Mapping
 from enum import Enum
 from typing import Final
 
@@ -27,6 +28,11 @@ class FolderLayout(Enum):
     """Maildir++: all folders side by side, with dots between the levels."""
     FOLDERS = "fs"
     """Nested folders."""
+
+    @property
+    def separator(self) -> str:
+        """The character between the levels of a folder's path."""
+        return "." if self is FolderLayout.DOTS else "/"
 
 
 def _decode_level(text: str) -> str:
@@ -59,6 +65,18 @@ def encode_mailbox(name: str, layout: FolderLayout) -> tuple[str, bool]:
         escaped = escaped or escaped_level != encoded.decode("ascii")
         levels.append(escaped_level)
     return ("." + ".".join(levels) if layout is FolderLayout.DOTS else "/".join(levels)), escaped
+
+
+def find_folder_path(name: str, layout: FolderLayout, spellings: Mapping[str, str]) -> str:
+    """Return the path of a mailbox's folder. `spellings` are the paths that exist already, by mailbox name."""
+    if name in spellings:
+        return spellings[name]
+    parent = name
+    while parent := parent.rpartition("/")[0]:
+        if parent in spellings:
+            rest = encode_mailbox(name.removeprefix(f"{parent}/"), layout)[0]
+            return spellings[parent] + layout.separator + rest.removeprefix(".")
+    return encode_mailbox(name, layout)[0]
 
 
 def _escape_level(level: str, layout: FolderLayout) -> str:

@@ -10,6 +10,7 @@ import attrs
 from sora.core.limits import MAILBOX_DEPTH_MAX
 from sora.core.mailbox.names import INBOX
 from sora.mail.account_report import format_path
+from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name
 from sora.migration.maildir.folder_names import FolderLayout, decode_folder
 from sora.migration.safe_files import PathUnreadable, open_folder_at
 
@@ -30,6 +31,14 @@ class MaildirFolder:
     """The path below the Maildir; empty for INBOX."""
     name: str
     """The name of the mailbox in sora, not yet in canonical form."""
+
+    def make_mailbox_name(self, prefix: str = "") -> str:
+        """Return the name that an import gives to the mailbox, unless an earlier folder has taken it."""
+        if not self.path:
+            return INBOX
+        # The Maildir itself is the INBOX, so a folder with that name needs another one.
+        is_inbox = normalize_mailbox_name(self.name) == INBOX
+        return normalize_mailbox_name(f"{self.name}_" if is_inbox else prefix + self.name)
 
 
 @attrs.frozen
@@ -119,6 +128,23 @@ def find_mailboxes(root: int) -> list[MaildirEntry]:
         else entry
         for entry in entries
     ]
+
+
+def find_spellings(root: int, layout: FolderLayout) -> dict[str, str]:
+    """Return the paths of a Maildir's folders and of their parents, by the names that an import gives them."""
+    paths: dict[str, str] = {}
+    for folder in find_mailboxes(root):
+        if isinstance(folder, MaildirFolder) and folder.path:
+            name = folder.make_mailbox_name()
+            while name in paths:
+                name += "_"
+            paths[name] = folder.path
+    paths_of_folders = {"", *paths.values()}
+    for name, path in list(paths.items()):
+        for count in range(1, name.count("/") + 1):
+            if (parent := path.rsplit(layout.separator, count)[0]) not in paths_of_folders:
+                paths.setdefault(name.rsplit("/", count)[0], parent)
+    return paths
 
 
 def decode_path(path: str) -> str:

@@ -1,5 +1,6 @@
 """Makes an account's quota follow `maildirsize`, if an import has set it or found it equal. Any other one stays."""
 
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -32,6 +33,27 @@ def _format_setting(limits: QuotaLimits) -> str:
 def _describe_limits(limits: QuotaLimits) -> str:
     numbers = {"bytes": limits.storage, "messages": limits.messages}
     return " and ".join(f"{number:,} {unit}" for unit, number in numbers.items() if number) or "unlimited"
+
+
+def name_other_limits(report: AccountReport, here: QuotaLimits, there: Mapping[str, Sequence[int]]) -> None:
+    """Add a remark if the result of `Dovecot.ask_quota_limits` differs from the limits here.
+
+    Those limits are not copied, because they may belong to a whole domain.
+    """
+    storage, messages = [1024 * limit for limit in there.get("STORAGE", ())], there.get("MESSAGE", ())
+    # Dovecot rounds to KiB.
+    has_storage = any(abs(here.storage - limit) < 1024 for limit in storage) if here.storage else not storage
+    has_messages = here.messages in messages if here.messages else not messages
+    if there and not (has_storage and has_messages):
+        least = QuotaLimits(storage=min(storage, default=None), messages=min(messages, default=None))
+        # A remark on `maildirsize` says the same, or is outdated.
+        report.remarks = [remark for remark in report.remarks if not remark.startswith(f"{QUOTA_FILE}: the quota")]
+        report.add_remark("Dovecot", _describe_difference(here, least))
+
+
+def _describe_difference(here: QuotaLimits, there: QuotaLimits) -> str:
+    difference = f"the quota stays {_describe_limits(here)} here, and is {_describe_limits(there)} there"
+    return f"{difference}; `sora-admin quota set` changes it"
 
 
 def _choose_greater(one: int | None, other: int | None) -> int | None:
@@ -75,8 +97,7 @@ class QuotaImport:
             if _format_setting(source) != _format_setting(here):
                 self.report.add_remark(QUOTA_FILE, f"the quota is not copied: {MERGE_TEXT}")
         elif not await self._merge_limits(source, here):
-            difference = f"the quota stays {_describe_limits(here)} here, and is {_describe_limits(source)} there"
-            self.report.add_remark(QUOTA_FILE, f"{difference}; `sora-admin quota set` changes it")
+            self.report.add_remark(QUOTA_FILE, _describe_difference(here, source))
 
     async def _merge_limits(self, wanted: QuotaLimits, here: QuotaLimits) -> bool:
         """Set the limits, unless those here come from no import. Return whether the account has them now."""

@@ -4,10 +4,10 @@ Version 2 has tabs between the levels of a name, and escapes tabs and other cont
 has the separator of the layout.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Final
 
-from sora.migration.maildir.folder_names import FolderLayout, decode_folder, encode_mailbox
+from sora.migration.maildir.folder_names import FolderLayout, decode_folder, find_folder_path
 from sora.migration.safe_files import split_lines
 
 FILE_NAME: Final = "subscriptions"
@@ -37,14 +37,11 @@ def parse_subscriptions(data: bytes, layout: FolderLayout) -> list[str]:
     return names
 
 
-def format_subscriptions(names: Iterable[str], layout: FolderLayout) -> bytes:
-    """Return the content of the file, in version 2, for the subscribed mailboxes."""
-    lines = []
-    for name in names:
-        # Each level is written like the name of its folder, with escaped dots.
-        levels = [
-            encode_mailbox(level, layout)[0].removeprefix("." if layout is FolderLayout.DOTS else "")
-            for level in name.split("/")
-        ]
-        lines.append("\t".join(levels) + "\n")
-    return f"{_VERSION_2}\n\n{''.join(lines)}".encode()
+def format_subscriptions(
+    names: Iterable[str], layout: FolderLayout, spellings: Mapping[str, str] | None = None
+) -> bytes:
+    """Return the content of the file, in version 2. For `spellings` see `find_folder_path`."""
+    # Each level is written like the name of its folder, with escaped dots.
+    paths = (find_folder_path(name, layout, spellings or {}).removeprefix(".") for name in names)
+    lines = "".join(path.replace(layout.separator, "\t") + "\n" for path in paths)
+    return f"{_VERSION_2}\n\n{lines}".encode("utf-8", "surrogateescape")

@@ -1,0 +1,165 @@
+"""Keeps the folders below `--staging` in a state from which an interrupted run can be repeated.
+
+| folder         | has                                          | after a kill                                |
+|----------------|----------------------------------------------|---------------------------------------------|
+| `USER`         | Dovecot's mail, and the record of the import | dsync continues, if need be without INBOX   |
+| `USER,private` | the dictionaries for one call of dsync       | the next command removes it                 |
+| `USER,back`    | a second copy, which a move back changes     | the next move back replaces it              |
+| `USER,former`  | the first copy, while the second replaces it | the next run completes the replacement      |
+
+dsync cannot renew a copy that an export has changed. So the first copy stays as it is until Dovecot has the second.
+
+The mail user can change these folders, so no link in them is followed. Everything here blocks, and raises `OSError` or
+`PathUnreadable`.
+"""
+
+import fcntl
+import os
+import shutil
+import stat
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+from sora.migration.maildir.folders import MESSAGE_FOLDERS
+from sora.migration.maildir.state_database import FILE_NAME
+from sora.migration.safe_files import PathUnreadable, open_folder
+from sora.storage.disk.root_access import FileOwner
+
+_PRIVATE_ENDING: Final = ",private"
+_SECOND_ENDING: Final = ",back"
+_FORMER_ENDING: Final = ",former"
+
+
+@contextmanager
+def lock_copy(path: str, mail_user: FileOwner | None) -> Iterator[int]:
+    """Create the folder of a copy, wait until no dsync writes to it, and yield the descriptor that holds the lock.
+
+    dsync must inherit the descriptor, because it can outlive a killed command.
+    """
+    _complete_replacement(path)
+    with suppress(FileExistsError):
+        os.mkdir(path, 0o700)
+    with open_folder(path) as folder:
+        if mail_user is not None and not os.listdir(folder):
+            os.fchown(folder, *mail_user)
+        # Some network file systems have no locks.
+        with suppress(OSError):
+            fcntl.flock(folder, fcntl.LOCK_EX)
+        yield folder
+
+
+def has_record(copy: int) -> bool:
+    """Tell whether an import has read a copy."""
+    return FILE_NAME in os.listdir(copy)
+
+
+def discard_inbox(copy: int) -> None:
+    """Remove the INBOX of a copy, which dsync cannot do. The record of the import stays."""
+    for name in os.listdir(copy):
+        if name in (*MESSAGE_FOLDERS, "tmp") or name.startswith("dovecot"):
+            _remove_entry(name, copy)
+
+
+def _remove_entry(name: str, within: int | None = None) -> None:
+    with suppress(FileNotFoundError):
+        if stat.S_ISDIR(os.lstat(name, dir_fd=within).st_mode):
+            shutil.rmtree(name, dir_fd=within)
+        else:
+            os.unlink(name, dir_fd=within)
+
+
+@contextmanager
+def open_private_folder(copy: str, mail_user: FileOwner | None) -> Iterator[tuple[str, int]]:
+    """Yield path and descriptor of an empty folder beside a locked copy. Only the mail user can enter it."""
+    path = copy + _PRIVATE_ENDING
+    _remove_entry(path)
+    os.mkdir(path, 0o700)
+    try:
+        with open_folder(path) as folder:
+            if mail_user is not None:
+                os.fchown(folder, *mail_user)
+            yield path, folder
+    finally:
+        _remove_entry(path)
+
+
+def remove_private_folders(staging: str) -> None:
+    """Remove the private folders that killed runs have left, unless a dsync still uses them. Raises nothing."""
+    with suppress(OSError):
+        for path in map(str, Path(staging).glob(f"*{_PRIVATE_ENDING}")):
+            with suppress(OSError, PathUnreadable):
+                if not os.path.lexists(copy := path.removesuffix(_PRIVATE_ENDING)):
+                    _remove_entry(path)
+                    continue
+                with open_folder(copy) as folder:
+                    fcntl.flock(folder, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                    _remove_entry(path)
+
+
+# ------------------------------------------------------------ the move back
+
+
+def make_return_copy(path: str) -> str:
+    """Make a new second copy, and return its path. Its messages are hard links, if the file system has them."""
+    second = path + _SECOND_ENDING
+    _remove_entry(second)
+    os.mkdir(second, 0o700)
+    with open_folder(path) as source, open_folder(second) as target:
+        _copy_folder(source, target, depth=2)
+    return second
+
+
+def _copy_folder(source: int, target: int, *, depth: int, has_messages: bool = False) -> None:
+    """Copy the files of a folder, and `depth` levels of folders. Maildir++ has two: `.Work/cur`."""
+    _copy_owner(source, target)
+    with os.scandir(source) as entries:
+        for entry in entries:
+            if depth and entry.is_dir(follow_symlinks=False):
+                os.mkdir(entry.name, 0o700, dir_fd=target)
+                with open_folder(entry.name, within=source) as inner, open_folder(entry.name, within=target) as new:
+                    _copy_folder(inner, new, depth=depth - 1, has_messages=entry.name in MESSAGE_FOLDERS)
+            elif entry.is_file(follow_symlinks=False):
+                (_link_file if has_messages else _copy_file)(entry.name, source, target)
+
+
+def _link_file(name: str, source: int, target: int) -> None:
+    try:
+        os.link(name, name, src_dir_fd=source, dst_dir_fd=target, follow_symlinks=False)
+    except OSError:
+        _copy_file(name, source, target)
+
+
+def _copy_file(name: str, source: int, target: int) -> None:
+    with (
+        open(os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=source), "rb") as original,
+        open(os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=target), "wb") as copy,
+    ):
+        _copy_owner(original.fileno(), copy.fileno())
+        shutil.copyfileobj(original, copy)
+        copy.flush()
+        # The time of a message's file is its arrival time.
+        status = os.fstat(original.fileno())
+        os.utime(copy.fileno(), ns=(status.st_atime_ns, status.st_mtime_ns))
+
+
+def _copy_owner(source: int, target: int) -> None:
+    if os.geteuid() == 0:
+        status = os.fstat(source)
+        os.fchown(target, status.st_uid, status.st_gid)
+
+
+def adopt_return_copy(second: str) -> str:
+    """Put the second copy in the place of the first, and return that path."""
+    path = second.removesuffix(_SECOND_ENDING)
+    os.rename(path, path + _FORMER_ENDING)
+    _complete_replacement(path)
+    return path
+
+
+def _complete_replacement(path: str) -> None:
+    if os.path.lexists(path + _FORMER_ENDING):
+        if os.path.lexists(path + _SECOND_ENDING) and not os.path.lexists(path):
+            os.rename(path + _SECOND_ENDING, path)
+        _remove_entry(path + _FORMER_ENDING)

@@ -1,0 +1,148 @@
+"""A real Dovecot, 2.3 or 2.4, with the plugins that hosting panels use."""
+
+import os
+import pwd
+import re
+import shutil
+import subprocess
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+import attrs
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from tests.support.blocking_clients import BlockingImapClient
+from tests.support.needs import require
+from tests.support.programs import free_ports, run
+from tests.support.waiting import wait_until
+
+HOST = "127.0.0.1"
+_BOTH = """
+base_dir = HERE/run
+state_dir = HERE/state
+log_path = HERE/log
+protocols = imap
+listen = 127.0.0.1
+ssl = no
+first_valid_uid = 1
+mail_fsync = never
+imap_metadata = yes
+mail_plugins = PLUGINS
+namespace inbox {; inbox = yes; separator = /; }
+namespace others {; type = shared; separator = /; list = children; subscriptions = no; }
+service anvil {; chroot =; }
+service imap-login {; chroot =; inet_listener imap {; port = PORT; }; }
+"""
+_PARTS = {
+    "base": (
+        """passdb {; driver = passwd-file; args = HERE/users; }
+        userdb {; driver = passwd-file; args = HERE/users; }
+        mail_location = DRIVER:~/mail
+        namespace others {; prefix = Shared/%%u/; location = DRIVER:%%h/mail; }
+        plugin {; acl = vfile; acl_shared_dict = file:HERE/mail/shares; }
+        plugin {; quota_vsizes = yes; quota_rule = *:storage=10M; quota2_rule = *:storage=10M; }""",
+        """passdb passwd-file {; passwd_file_path = HERE/users; }
+        userdb passwd-file {; passwd_file_path = HERE/users; }
+        mail_driver = DRIVER; mail_path = ~/mail
+        namespace others {; prefix = Shared/$user/; mail_driver = DRIVER; mail_path = %{owner_home}/mail; }
+        acl_driver = vfile; acl_sharing_map {; dict file {; path = HERE/mail/shares; }; }
+        quota User {; storage_size = 10M; }""",
+    ),
+    "dict quota": ("plugin {; quota = dict:User::file:%h/quota; }", ""),
+    "count quota": ("plugin {; quota = count:User; }", ""),
+    "domain quota": ("plugin {; quota = count:User; quota2 = dict:Domain:%d:file:HERE/mail/quota; }", ""),
+    "dict and maildir quota": (
+        "plugin {; quota = dict:Panel::file:%h/quota; quota2 = maildir:User; }",
+        "quota User {; driver = maildir; }",
+    ),
+    "lazy_expunge": ("plugin {; lazy_expunge = Expunged; }", "lazy_expunge_mailbox = Expunged"),
+    "folder keys": (
+        "plugin {; mail_crypt_curve = prime256v1; mail_crypt_save_version = 2; }",
+        "crypt_user_key_curve = prime256v1",
+    ),
+    "global key": (
+        """plugin {; mail_crypt_save_version = 2
+        mail_crypt_global_private_key = <HERE/private.pem; mail_crypt_global_public_key = <HERE/public.pem; }""",
+        """crypt_global_public_key_file = HERE/public.pem
+        crypt_global_private_key main {; crypt_private_key_file = HERE/private.pem; }""",
+    ),
+    "attributes in a file": (
+        "mail_attribute_dict = file:%h/attributes",
+        "mail_attribute {; dict file {; path = %{home}/attributes; }; }",
+    ),
+    "attributes in folders": (
+        "mail_attribute_dict = fs:posix:prefix=%h/attributes/",
+        "mail_attribute {; dict fs {; fs posix {; prefix = %{home}/attributes/; }; }; }",
+    ),
+    "attributes by user": ("", ""),
+    "names in UTF-8": ("mail_location = DRIVER:~/mail:UTF-8", "mailbox_list_utf8 = yes"),
+}
+"""Settings for 2.3 and for 2.4. A semicolon stands for a line end."""
+_USER_ATTRIBUTES = (
+    "userdb_mail_attribute_dict=file:~/own",
+    "userdb_mail_attribute/dict=file userdb_mail_attribute/dict/file/driver=file "
+    "userdb_mail_attribute/dict/file/path=~/own",
+)
+_PLUGINS = {"lazy_expunge": "lazy_expunge", "folder keys": "mail_crypt", "global key": "mail_crypt"}
+
+
+@attrs.frozen
+class PanelDovecot:
+    """A running Dovecot."""
+
+    folder: Path
+    port: int
+
+    @property
+    def config(self) -> Path:
+        return self.folder / "dovecot.conf"
+
+    def run_doveadm(self, *words: str, stdin: str = "") -> str:
+        return run("doveadm", "-c", str(self.config), *words, home=self.folder, stdin=stdin).stdout
+
+    def sign_in(self, user: str) -> "closing[BlockingImapClient]":
+        client = BlockingImapClient((HOST, self.port))
+        client.run(f"LOGIN {user} secret")
+        return closing(client)
+
+
+@contextmanager
+def start_panel_dovecot(folder: Path, users: list[str], driver: str, parts: list[str]) -> Iterator[PanelDovecot]:
+    """Run Dovecot in an empty folder, with a mail format and some of `_PARTS`."""
+    require("dovecot", "root")
+    is_newer = not run("dovecot", "--version").stdout.startswith("2.3.")
+    dovecot, owner = PanelDovecot(folder, *free_ports(1)), pwd.getpwnam("mail")
+    folder.chmod(0o755)
+    (folder / "mail").mkdir()
+    shutil.chown(folder / "mail", "mail")
+    _write_keys(folder)
+    fields = _USER_ATTRIBUTES[is_newer] * ("attributes by user" in parts)
+    lines = [
+        f"{user}:{{PLAIN}}secret:{owner.pw_uid}:{owner.pw_gid}::{folder}/mail/{user}::{fields}\n" for user in users
+    ]
+    (folder / "users").write_text("".join(lines))
+    versions = "dovecot_config_version = 2.4.0; dovecot_storage_version = 2.4.0" * is_newer
+    text = "\n".join([versions, _BOTH, *(_PARTS[part][is_newer] for part in ("base", *parts)), ""]).replace(";", "\n")
+    plugins = " ".join(["acl", "quota", *filter(None, map(_PLUGINS.get, parts))])
+    values = {"HERE": os.fspath(folder), "PORT": str(dovecot.port), "DRIVER": driver, "PLUGINS": plugins}
+    dovecot.config.write_text(re.sub("|".join(values), lambda match: values[match[0]], text))
+    with (folder / "log").open("a") as log:
+        process = subprocess.Popen(["dovecot", "-F", "-c", dovecot.config], stdout=log, stderr=log)
+    try:
+        wait_until(lambda: process.poll() is not None or (folder / "run/master.pid").exists(), "Dovecot")
+        assert process.poll() is None, (folder / "log").read_text()
+        yield dovecot
+    finally:
+        process.terminate()
+        process.wait()
+
+
+def _write_keys(folder: Path) -> None:
+    key, pem = ec.generate_private_key(ec.SECP256R1()), serialization.Encoding.PEM
+    private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    (folder / "private.pem").write_bytes(private)
+    (folder / "public.pem").write_bytes(
+        key.public_key().public_bytes(pem, serialization.PublicFormat.SubjectPublicKeyInfo)
+    )

@@ -1,0 +1,216 @@
+"""Copies from a real Dovecot are stopped or killed at random. Dovecot must stay the same, and the move succeed.
+
+These tests run with Dovecot 2.3 and 2.4. `SORA_COPY_SEEDS=20` runs more seeds.
+"""
+
+import contextlib
+import os
+import random
+import re
+import shutil
+import signal
+import subprocess
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+from tempfile import TemporaryDirectory, TemporaryFile
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.integration.clients.panel_dovecot import HOST, start_panel_dovecot
+from tests.support import warm
+from tests.support.blocking_clients import BlockingImapClient
+from tests.support.lab import shared_lab
+from tests.support.long import long_test
+from tests.support.needs import require
+
+FOLDERS = ("INBOX", "Work", "Work/B&APw-ro")
+MESSAGES_PER_ROUND = 40
+STORAGES = (
+    ("maildir", "folder keys"),
+    ("mdbox",),
+    ("maildir", "global key"),
+    ("sdbox", "folder keys"),
+    ("mdbox", "global key"),
+    ("sdbox",),
+    ("mdbox", "folder keys"),
+    ("maildir",),
+)
+INTERRUPTIONS = (
+    (os.killpg, signal.SIGINT),
+    (os.killpg, signal.SIGTERM),
+    (os.killpg, signal.SIGKILL),
+    (os.kill, signal.SIGKILL),
+)
+"""After the last one, dsync continues without the command."""
+
+
+def read_mail(client: BlockingImapClient) -> dict[str, object]:
+    """Return the flags, the date and the text of each message, by its mailbox, UIDVALIDITY and UID."""
+    mail: dict[str, object] = {}
+    for name in [line.decode().partition('"/" ')[2].strip('"') for line in client.run('LIST "" *')]:
+        if name and client.ask_imap(f'EXAMINE "{name}"').ok:
+            [validity] = re.findall(rb"UIDVALIDITY (\d+)", b"".join(client.run(f'EXAMINE "{name}"')))
+            for line in client.run("UID FETCH 1:* (FLAGS INTERNALDATE BODY.PEEK[])"):
+                if uid := re.search(rb"FETCH .*?UID (\d+)", line):
+                    facts = re.findall(rb"\\Flagged|\\Seen|[1-9]?\d-\w{3}-\d{4}|Subject: \d+\r\n\r\ntext", line)
+                    mail[f"{name} {int(validity)} {int(uid[1])}"] = sorted(facts)
+    return mail
+
+
+@long_test
+class InterruptedCopyTests(SynchronousTestCase):
+    """Ann moves, and shares a folder with Bob."""
+
+    def start_servers(self, driver: str, parts: list[str]) -> None:
+        require("dovecot", "root")
+        folder = Path(self.enterContext(TemporaryDirectory(prefix="sora-copy-", ignore_cleanup_errors=True)))
+        self.lab = shared_lab()
+        self.account, self.bob = self.lab.account(), self.lab.account().address
+        self.ann = self.account.address
+        self.old = self.enterContext(start_panel_dovecot(folder, [self.ann, self.bob], driver, parts))
+        self.staging = folder / "staging"
+        self.staging.mkdir()
+        shutil.chown(self.staging, "mail")
+        paths = (f"--config={self.lab.config}", f"--dovecot-config={self.old.config}", f"--staging={self.staging}")
+        self.command = ("migrate-dovecot", *paths, f"--user={self.ann}")
+
+    def sign_in_here(self) -> "closing[BlockingImapClient]":
+        client = BlockingImapClient((HOST, self.lab.imap))
+        client.run(f'LOGIN {self.ann} "{self.account.password}"')
+        return closing(client)
+
+    def change_mail(self, client: BlockingImapClient, count: int, folders: tuple[str, ...] = FOLDERS) -> None:
+        for name in folders:
+            client.ask_imap(f"CREATE {name}")
+            client.run(f"SUBSCRIBE {name}")
+            for _ in range(count):
+                message = b"Subject: %d\r\n\r\ntext\r\n" % self.random.getrandbits(48)
+                client.run(f'APPEND {name} "{self.random.randint(10, 28)}-Mar-2024 12:00:00 +0000"', message)
+            client.run(f"SELECT {name}")
+            for flag in ("Seen", "Flagged", "Deleted"):
+                client.run(f"STORE {self.random.randint(1, count)} +FLAGS (\\{flag})")
+            client.run("CLOSE")
+
+    def describe_dovecot(self) -> dict[str, object]:
+        """Return everything that no copy may change. Mail that can be read proves its keys."""
+        ask, ann = self.old.run_doveadm, self.ann
+        # Bob is first, because a session of Ann could repair the list of who shares.
+        seen: dict[str, object] = {"shared": sorted(ask("mailbox", "list", "-u", self.bob).splitlines())}
+        with self.old.sign_in(ann) as client:
+            seen |= read_mail(client)
+            for command in ('LIST "" *', 'LSUB "" *', *(f"GETMETADATA {name} /private/comment" for name in FOLDERS)):
+                answer = [re.sub(rb" ?\\(Un)?Marked", b"", line) for line in client.run(command)]
+                seen[command] = sorted(line for line in answer if line.startswith(b"*"))
+        return seen | {
+            "rights": [ask("acl", "get", "-u", ann, name) for name in FOLDERS[:2]],
+            "quota": ask("quota", "get", "-u", ann),
+            "filter": ask("sieve", "list", "-u", ann),
+        }
+
+    def assert_same(self, one: dict[str, object], other: dict[str, object]) -> None:
+        differences = [(key, one.get(key), other.get(key)) for key in one | other if one.get(key) != other.get(key)]
+        self.assertEqual(differences[:5], [], f"{len(differences)} differences: {differences[:5]}")
+
+    def assert_both_have_the_same_mail(self) -> None:
+        with self.old.sign_in(self.ann) as there, self.sign_in_here() as here:
+            self.assert_same(mail := read_mail(there), read_mail(here))
+        self.assertNotEqual(mail, {})
+
+    def count_files(self) -> int:
+        return sum(len(files) for _, _, files in os.walk(self.staging))
+
+    def interrupt_command(self, is_due: Callable[[], bool], *options: str) -> None:
+        """Run the command, and end it when `is_due`. On a busy machine it may finish first."""
+        send, number = self.random.choice(INTERRUPTIONS)
+        with TemporaryFile() as output:
+            process = warm.Program("sora-admin", *self.command, *options, stdout=output, stderr=output)
+            while process.returncode is None and not is_due():
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    process.wait(0.001)
+            if process.poll() is None:
+                with contextlib.suppress(ProcessLookupError):
+                    send(process.pid, number)
+            process.wait(warm.LIMIT)
+
+    def interrupt_copy(self) -> None:
+        """End a copy after a random number of files, or when it begins to record a Maildir that it reads in place."""
+        count = self.count_files() + self.random.randint(1, len(FOLDERS) * MESSAGES_PER_ROUND)
+        journal = self.old.folder / "mail" / self.ann / "mail/sora-maildir.db-journal"
+        self.interrupt_command(lambda: self.count_files() >= count or journal.exists())
+
+    def check_move(self, seed: int) -> None:
+        self.random = random.Random(seed)  # noqa: S311
+        driver, *parts = STORAGES[seed % len(STORAGES)]
+        quotas = ["dict quota", "domain quota", "count quota", *["dict and maildir quota"] * (driver == "maildir")]
+        places = [
+            "attributes in a file",
+            "attributes by user",
+            *["attributes in folders"] * ("folder keys" not in parts),
+        ]
+        parts += [self.random.choice(quotas), self.random.choice(places), *["lazy_expunge"] * (seed % 3 != 0)]
+        self.start_servers(driver, parts)
+        self.old.run_doveadm("sieve", "put", "-u", self.ann, "-a", "rules", stdin="keep;")
+        for options in ((), ("--switch-to=",)):
+            with self.old.sign_in(self.ann) as client:
+                self.change_mail(client, MESSAGES_PER_ROUND)
+                for name in FOLDERS:
+                    client.run(f'SETMETADATA {name} (/private/comment "on {name}")')
+            self.old.run_doveadm("acl", "set", "-u", self.ann, "Work", f"user={self.bob}", "lookup", "read")
+            before = self.describe_dovecot()
+            self.assertIn(f"Shared/{self.ann}/Work", before["shared"])
+            self.interrupt_copy()
+            self.assert_same(before, self.describe_dovecot())
+            self.lab.admin(*self.command, *options)
+            self.assert_same(before, self.describe_dovecot())
+            self.assert_both_have_the_same_mail()
+            self.assertLessEqual(set(os.listdir(self.staging)), {self.ann})
+
+    def test_interrupted_move_back_to_an_mdbox_can_be_repeated(self) -> None:
+        self.random = random.Random(0)  # noqa: S311
+        self.start_servers("mdbox", ["dict quota", "folder keys", "attributes in a file"])
+        with self.old.sign_in(self.ann) as client:
+            self.change_mail(client, 3)
+        self.assertIn("is 10,485,760 bytes there", warm.run("sora-admin", *self.command, "--switch-to=").stderr)
+        with self.sign_in_here() as client:
+            self.change_mail(client, 3)
+        self.interrupt_command(lambda: any(self.staging.glob("*/sora-special*")), "--back", "--switch-to=")
+        self.lab.admin(*self.command, "--back", "--switch-to=")
+        self.assert_both_have_the_same_mail()
+        self.assertRegex(self.old.run_doveadm("quota", "get", "-u", self.ann), r"MESSAGE +12 ")
+        self.assertEqual(os.listdir(self.staging), [self.ann])
+
+    def test_later_copy_replaces_a_staged_inbox_that_does_not_match_and_keeps_keys_and_uids(self) -> None:
+        self.random = random.Random(0)  # noqa: S311
+        self.start_servers("mdbox", ["folder keys", "attributes by user"])
+        for is_damaged in (False, True):
+            with self.old.sign_in(self.ann) as client:
+                self.change_mail(client, 3)
+            if is_damaged:
+                # Without its UID list, this INBOX gets other UIDs than the original.
+                for path in [*self.staging.glob("*/dovecot-uidlist"), *self.staging.glob("*/dovecot*index*")]:
+                    path.unlink()
+            self.lab.admin(*self.command)
+            self.assert_both_have_the_same_mail()
+
+    def test_move_back_uses_the_folders_that_dovecot_spells_in_utf8(self) -> None:
+        self.random = random.Random(0)  # noqa: S311
+        self.start_servers("maildir", ["names in UTF-8"])
+        folders = ("INBOX", "R&-D", "B&APw-ro/Post")
+        with self.old.sign_in(self.ann) as client:
+            self.change_mail(client, 2, folders)
+        self.lab.admin(*self.command, "--switch-to=")
+        with self.sign_in_here() as client:
+            self.change_mail(client, 2, (*folders, "B&APw-ro", "B&APw-ro/New"))
+        self.lab.admin(*self.command, "--back", "--switch-to=")
+        self.assert_both_have_the_same_mail()
+        subscribed = self.old.run_doveadm("mailbox", "list", "-s", "-u", self.ann).splitlines()
+        self.assertLessEqual({"R&D", "Büro", "Büro/Post", "Büro/New"}, set(subscribed))
+
+
+for _seed in range(int(os.environ.get("SORA_COPY_SEEDS", "2"))):
+    setattr(
+        InterruptedCopyTests,
+        f"test_interrupted_copy_leaves_dovecot_as_it_was_with_seed_{_seed}",
+        lambda self, seed=_seed: self.check_move(seed),
+    )
