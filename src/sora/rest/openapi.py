@@ -124,7 +124,10 @@ def _describe_answer(operation: Operation[Any], components: dict[str, Any]) -> d
     if operation.answer is None:
         return {"description": "Done."}
     if operation.answer is bytes:
-        return {"description": "Done.", "content": {operation.media_type: {}}}
+        # Generated clients drop an answer without a schema. They could not wait for the end of an event stream.
+        is_endless = operation.media_type == "text/event-stream"
+        content = {} if is_endless else {"schema": {"type": "string", "format": "binary"}}
+        return {"description": "Done.", "content": {operation.media_type: content}}
     return {
         "description": "Done.",
         "content": {"application/json": {"schema": make_schema(operation.answer, components)}},

@@ -115,6 +115,10 @@ class OpenApiTests(OpenApiChecks, ApiTestCase):
 class UserOpenApiTests(OpenApiChecks, UserApiTestCase):
     operations = USER_OPERATIONS
 
+    def test_download_is_declared_as_binary_so_that_generated_clients_return_it(self) -> None:
+        answer = self.call_ok("GET", "/openapi.json")["paths"]["/messages/{id}/raw"]["get"]["responses"]["200"]
+        self.assertEqual(answer["content"], {"message/rfc822": {"schema": {"type": "string", "format": "binary"}}})
+
     def test_api_responses_have_the_fields_of_their_openapi_schemas(self) -> None:
         told = self.call_ok("GET", "/openapi.json", token=None)
         schemas = told["components"]["schemas"]
