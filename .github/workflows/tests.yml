@@ -37,6 +37,15 @@ jobs:
       # The stage `image` calls Compose as `docker-compose`.
       - run: sudo env "PATH=$PATH:/usr/libexec/docker/cli-plugins" .ci/run ${{ matrix.stage }}
 
+  libraries:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v5
+        with: {fetch-depth: 0, persist-credentials: false}
+      # The runner's image has Node, Go, Java, Maven and Ruby.
+      - run: make test-libraries
+
   newest-python:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04

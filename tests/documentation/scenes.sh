@@ -159,6 +159,12 @@ prepare_certificate() {
     cp -p /var/lib/sora/tls/issued/{mail.example.org,"$1"}.pem
 }
 
+# The host has no certificate from an authority.
+trust_own_certificate() {
+    openssl s_client -connect 127.0.0.1:993 -servername mail.example.org < /dev/null |
+        openssl x509 >> /etc/ssl/certs/ca-certificates.crt
+}
+
 fill_secrets() {
     for file in $(find /etc/sora -maxdepth 1 -type f -empty); do
         echo "$PASSWORD" | install -m 640 -g sora /dev/stdin "$file"
