@@ -14,7 +14,7 @@ let first = "";
 let pressedAt = 0;
 
 /** Return a key as it would be without Caps Lock. One of another script counts by its place. @param {KeyboardEvent} event */
-function readKey(event) {
+export function readKey(event) {
   const { key = "", code, shiftKey } = event;
   if (code === "Slash" && (OTHER_SCRIPT.test(key) || key === (shiftKey ? "," : "."))) return shiftKey ? "?" : "/";
   const letter = OTHER_SCRIPT.test(key) && /^Key(.)$/.exec(code)?.[1];
