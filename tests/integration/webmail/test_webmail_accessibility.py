@@ -7,6 +7,8 @@ from tests.support.long import long_test
 SPOKEN = "document.querySelector('.announcement').textContent"
 PRESS = "!document.body.dispatchEvent(new KeyboardEvent('keydown', { bubbles: true, cancelable: true, %s }))"
 """Presses a key, and returns whether the page has taken it."""
+SMALLEST_FIELD_TEXT = """Math.min(...[...document.querySelectorAll("input, select, textarea, [contenteditable]")]
+  .map((one) => parseFloat(getComputedStyle(one).fontSize)))"""
 
 
 @long_test
@@ -44,6 +46,17 @@ class AccessibilityTests(WebmailTests):
             user.wait("!document.querySelector('dialog')")
             self.assertFalse(user.browser.run(PRESS % "key: 'j'"))
             self.assertTrue(user.browser.run(PRESS % "key: 'Escape'"))
+
+        await self.visit(visit)
+
+    async def test_fields_have_16_pixels_only_on_touch_screens(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            user.sign_in()
+            user.click("Compose")
+            user.wait("document.querySelector('.composer .text')")
+            self.assertLess(user.browser.run(SMALLEST_FIELD_TEXT), 16)
+            user.browser.ask("Emulation.setTouchEmulationEnabled", enabled=True)
+            user.wait(f"{SMALLEST_FIELD_TEXT} === 16")
 
         await self.visit(visit)
 

@@ -213,6 +213,7 @@ export function addressField(draft, field) {
   if (edited && !draft[typing.field].includes(edited)) stopTyping();
   const isTyping = typing.field === field;
   const found = isTyping ? typing.found : [];
+  const acceptDrag = (event) => dragged && event.preventDefault();
   const drop = (event) => {
     if (!dragged) return;
     event.preventDefault();
@@ -221,7 +222,7 @@ export function addressField(draft, field) {
   };
   const shown = draft[field].filter((one) => one !== edited);
   return html`<div class="field ${dragged && dragged.field !== field ? "drop-target" : ""}"
-    @dragover=${(event) => dragged && event.preventDefault()} @drop=${drop}>
+    @dragenter=${acceptDrag} @dragover=${acceptDrag} @drop=${drop}>
     <label for="write-${field}">${t(`message.${field}`)}</label>
     <div class="addresses ${isTyping && edited ? "editing" : ""}">
       ${repeat(shown, (one) => one, (one) => recipientChip(draft, field, one))}

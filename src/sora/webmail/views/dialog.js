@@ -19,6 +19,12 @@ export function closeDialog() {
 /** Return a dialog with a title. The Escape key and a click beside it close it and call `onClose`. */
 export function dialog(title, content, onClose = closeDialog) {
   const show = (element) => element && !element.open && element.isConnected && element.showModal();
+  // WebKit's search fields take Escape for themselves, even if there is nothing to clear.
+  const leaveSearch = (event) => {
+    if (event.key !== "Escape" || event.target.type !== "search" || event.target.value) return;
+    event.preventDefault();
+    onClose();
+  };
   return html`<dialog
     aria-labelledby="dialog-title"
     ${ref((element) => element && queueMicrotask(() => show(element)))}
@@ -26,6 +32,7 @@ export function dialog(title, content, onClose = closeDialog) {
       event.preventDefault();
       onClose();
     }}
+    @keydown=${leaveSearch}
     @click=${(event) => event.target.tagName === "DIALOG" && onClose()}
   >
     <div class="dialog">

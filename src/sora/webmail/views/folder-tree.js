@@ -78,7 +78,8 @@ function badge(count) {
 
 function folderLine({ mailbox, depth, hasChildren, isFolded, count }) {
   const name = mailboxName(mailbox);
-  return html`<li .style=${`--level: ${depth}`} @dragover=${(event) => dragOver(event, mailbox)} @dragleave=${dragOut}
+  return html`<li .style=${`--level: ${depth}`} @dragenter=${(event) => dragOver(event, mailbox)}
+    @dragover=${(event) => dragOver(event, mailbox)} @dragleave=${dragOut}
     @drop=${(event) => dropInto(event, mailbox)}>
     ${hasChildren
       ? html`<button type="button" class="fold" aria-expanded=${!isFolded} aria-label=${t("folders.below", { name })}

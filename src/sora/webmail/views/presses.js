@@ -13,10 +13,12 @@ function contains(element, { clientX: x, clientY: y }) {
   return x >= box.left && x <= box.right && y >= box.top && y <= box.bottom;
 }
 
-/** Give the click to the control that is pressed, unless the user moves away from it. @param {PointerEvent} press */
+/** Give the focus and the click to the pressed control, unless the user moves away from it. @param {PointerEvent} press */
 export function followPress(press) {
   const control = /** @type {Element} */ (press.target).closest?.(CONTROLS);
   if (!control || press.button !== 0 || !press.isTrusted) return;
+  // Safari focuses a pressed control only if it has this attribute. Menus, dialogs and shortcuts rely on that focus.
+  if (!control.hasAttribute("tabindex") && !control.isContentEditable) control.tabIndex = 0;
   // A drawing could replace the control, or make it act on another message.
   const resumeDrawing = holdDrawing();
   const timer = setTimeout(resumeDrawing, HOLD_MAX);
