@@ -10,7 +10,7 @@ from tests.dialogs.world import MemoryDialogServer
 SESSIONS = 3
 FLAGS = ("\\Seen", "\\Deleted", "\\Flagged", "Word")
 LITERAL = b"{17+}\r\nSubject: x\r\n\r\ny\r\n"
-_FETCH = re.compile(rb"\* (\d+) FETCH \((.*)\)\Z")
+_FETCH = re.compile(rb"\* (\d+) FETCH \((.*)(?:\)|\{\d+\})\Z")
 _NUMBER = re.compile(rb"\* (\d+) (EXISTS|EXPUNGE)\Z")
 _UID = re.compile(rb"UID (\d+)")
 _FLAGS = re.compile(rb"FLAGS \(([^)]*)\)")
