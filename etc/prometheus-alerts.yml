@@ -159,6 +159,14 @@ groups:
           summary: "A background job of {{ $labels.instance }} keeps failing at {{ $value }} items."
           action: "sora-admin health --detailed names the job, the oldest item and its error."
 
+      - alert: SoraWebhookBehind
+        expr: sora_webhook_oldest_event_seconds > 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Events for the webhook {{ $labels.webhook }} have waited for {{ $value | humanizeDuration }}."
+          action: "sora-admin webhooks list shows the last error, and whether the receiver is paused."
+
       - alert: SoraJournalBehind
         expr: sora_journal_lag_seconds > 300
         for: 2m

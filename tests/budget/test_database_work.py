@@ -39,10 +39,10 @@ class DatabaseWorkTests(DatabaseTests):
         calls = await self.list_function_calls(lambda: self.store.messages.store_flags(self.inbox, [change]))
         self.assertEqual(calls, ["change_single_flags", "journal_update_mailboxes", "journal_update_messages"])
 
-    async def test_new_message_calls_one_trigger_for_each_row_and_one_for_domain_quotas(self) -> None:
+    async def test_new_message_calls_one_trigger_for_each_row_for_domain_quotas_and_for_webhooks(self) -> None:
         calls = await self.list_function_calls(lambda: self.store.messages.insert([new_message(self.inbox)]))
         notes = [f"journal_insert_{table}" for table in ("bodies", "body_texts", "messages", "staged_bodies")]
-        self.assertEqual(calls, [*notes, "journal_update_mailboxes", "note_domain_usage"])
+        self.assertEqual(calls, [*notes, "journal_update_mailboxes", "note_domain_usage", "queue_delivery_events"])
 
     def test_segment_reads_the_keys_of_notes_without_a_temporary_table_for_each(self) -> None:
         (table,) = (one for one in read_recorded_tables(self.sql(DESCRIBE_TABLES)) if one.name == "messages")

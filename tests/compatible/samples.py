@@ -130,6 +130,7 @@ class SampleValues:
             ("*", "messages|max_accounts|max_recipients|id|number", [1]),
             ("*", "hash", ["0" * 64]),
             ("*", "backend", ["127.0.0.1"]),
+            ("*webhook*", "url", ["http://127.0.0.1:9/"]),
             ("*", "hostname", ["mail.example.org"]),
         ]
 

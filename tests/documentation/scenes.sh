@@ -123,7 +123,7 @@ reset_host() {
     for server in /run/*.server; do stop_server "$(basename "$server" .server)"; done
     postfix stop || true
     if [ -e /run/small-disk ]; then umount --lazy $(cat /run/small-disk) /srv/page/disk; fi
-    rm -rf /run/small-disk /run/sora-doctor
+    rm -rf /run/small-disk /run/sora-doctor .venv var
     [ ! -e /srv/page/postgresql/postmaster.pid ] || as_postgres pg_ctl -D /srv/page/postgresql -m immediate stop
     rm -rf "${SAVED[@]}" /srv/page /srv/export /mnt/* /var/backups/sora/* /var/vmail /var/lib/sora-*
     rm -rf /var/lib/rspamd /etc/nginx/sites-enabled/sora
@@ -661,4 +661,25 @@ start_two_cells() {
     add_second_pool
     sora-admin cells add two
     start_second_cell
+}
+
+# ---------------------------------------------------------------- a trial
+
+# Replaces the host's server by that of `make run`, with the present folder as the clone.
+start_trial() {
+    local environment
+    environment=$(dirname "$(dirname "$(command -v twistd)")")
+    stop_server sora
+    rm /etc/sora.toml
+    ln -sfn "$environment" .venv
+    ln -sfn /srv/page/trial var
+    setsid make -C "$(dirname "$BASH_ENV")/../.." run STATE=/srv/page/trial > /var/log/trial.log 2>&1 < /dev/null &
+    echo $! > /run/trial.server
+    wait_for grep -q 'Everything is stored here' /var/log/trial.log
+}
+
+start_receiver() {
+    setsid .venv/bin/python receiver.py > /var/log/receiver.log 2>&1 < /dev/null &
+    echo $! > /run/receiver.server
+    wait_for bash -c ': < /dev/tcp/127.0.0.1/8025' || { cat /var/log/receiver.log; return 1; }
 }

@@ -16,6 +16,8 @@ MESSAGES = strategies.builds(
     strategies.text("abc äöü", max_size=20),
     strategies.text("abc äöü\n", max_size=200),
 )
+RECEIVER_URL = "http://127.0.0.1:9/events"
+schemathesis.openapi.format("uri", strategies.just(RECEIVER_URL))
 schemathesis.openapi.format("sieve", SCRIPTS)
 schemathesis.openapi.format("message", MESSAGES)
 schemathesis.openapi.format("password-hash", strategies.just(f"{{BLF-CRYPT}}$2y$12${'O' * 53}"))
@@ -43,6 +45,9 @@ class BearerAuth:
 @schemathesis.hook
 def before_call(context: Any, case: Any, kwargs: Any) -> None:
     """Make each Idempotency-Key unique, so that no call gets the stored response of another."""
+    if isinstance(case.body, dict) and isinstance(case.body.get("url"), str) and case.body["url"] != RECEIVER_URL:
+        # The server would post events to a generated host.
+        case.body["url"] = ""
     name = str((case.headers or {}).get("Idempotency-Key", ""))
     if name.isascii() and name.isprintable() and 0 < len(name) < 256 and " " not in name:
         one = str(uuid.uuid4())

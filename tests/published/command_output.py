@@ -38,6 +38,7 @@ from sora.administration.operations.teams import TeamMailbox, TeamSummary
 from sora.administration.operations.throttle import SignInsRemembered
 from sora.administration.operations.trace import TracedMessage
 from sora.administration.operations.uploads import ResolvedUploads, UploaderStatus
+from sora.administration.operations.webhooks import WebhookSecret, WebhookStatus
 from sora.auth.throttle import ThrottledParty
 from sora.core.quota import QuotaUsage
 from sora.directory.sync import DirectorySyncReport
@@ -85,6 +86,7 @@ OUTPUTS: Final[dict[str, tuple[str, list[type]]]] = {
     "commands.health": ("health", []),
     "commands.mailboxes": ("mailboxes", [Mailbox]),
     "commands.masters": ("masters", [MasterRow, PastMasterUse]),
+    "commands.webhooks": ("webhooks", [WebhookSecret, WebhookStatus]),
     "commands.migrate": ("migrate", [SchemaStatus]),
     "commands.providers": ("providers", [ProviderLinks]),
     "commands.quota": ("quota", [QuotaUsage]),

@@ -22,7 +22,7 @@ READING_COMMANDS = (
     "messages trace; migrate version; providers show; quota show; relay list; relay show; relay stats; "
     "second-factor show; send-as list; shared list; sieve check; sieve explain; sieve list; sieve log; sieve show; "
     "stats blocked; stats connection; teams list; teams show; throttle list; tls list; tls show; "
-    "uploader status; version"
+    "uploader status; version; webhooks list"
 )
 NOT_STEPS = {
     "changes nothing, although it is audited": (
@@ -77,6 +77,10 @@ NOT_STEPS = {
     "is another form of a command or an operation that is a step": (
         "POST /check; POST /mailboxes/acl/grant; POST /mailboxes/acl/revoke; PUT /accounts/{email}/quota; "
         "PATCH /groups/{group}"
+    ),
+    "concerns the one receiver of webhooks, which the checks add and resume": (
+        "webhooks add; webhooks remove; POST /webhooks; PATCH /webhooks/{name}; DELETE /webhooks/{name}; "
+        "POST /webhooks/{name}/test"
     ),
     "ends one token; the steps end sign-ins by password or by account": "POST /auth/logout; DELETE /auth/sessions/{id}",
 }

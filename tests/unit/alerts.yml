@@ -163,3 +163,13 @@ tests:
           - {labels: '{alertname="SoraJobStuck"}', value: 1}
           - {labels: '{alertname="SoraMovedAccountsLost"}', value: 1}
           - {labels: '{alertname="SoraCellDirectoryAway"}', value: 1}
+  - name: only a webhook that is more than an hour behind raises one
+    interval: 1m
+    input_series:
+      - {series: 'sora_webhook_oldest_event_seconds{webhook="dead"}', values: "0+60x70"}
+      - {series: 'sora_webhook_oldest_event_seconds{webhook="slow"}', values: "600x70"}
+    promql_expr_test:
+      - expr: count by (alertname, webhook) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="SoraWebhookBehind", webhook="dead"}', value: 1}

@@ -71,6 +71,7 @@ _COMMAND_LOCATIONS: Final = {
     "version": "commands.shell:version",
     "verify": "commands.check:verify",
     "web-server": "commands.web_server:web_server",
+    "webhooks": "commands.webhooks:webhooks",
 }
 """The module and attribute of each command, relative to `sora.admin`."""
 _SUMMARIES: Final = {
@@ -117,6 +118,7 @@ _SUMMARIES: Final = {
         "dkim": "Replace the DKIM key of a domain.",
         "tls": "Manage certificates from Let's Encrypt (ACME).",
         "web-server": "Print the settings for nginx or Caddy as a reverse proxy.",
+        "webhooks": "Tell programs of new mail and changed accounts by HTTP.",
         "config": "Check and show the configuration.",
         "migrate": "Show and update the database schema.",
     },

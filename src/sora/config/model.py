@@ -23,7 +23,7 @@ from sora.config.locate import TomlKey
 from sora.config.location import locate_state_directory
 from sora.config.log import LoggingSection
 from sora.config.oauth import OAuthSection, SingleSignOnSection
-from sora.config.outgoing import RelayQueueSection, RelaySection, SubmissionSection, WebPushSection
+from sora.config.outgoing import RelayQueueSection, RelaySection, SubmissionSection, WebhooksSection, WebPushSection
 from sora.config.pools import BackendPoolSection
 from sora.config.process import LimitsSection, ParsingSection, ProcessSection
 from sora.config.servers import AUTOCONFIG, CHALLENGES, METRICS, PROXIES, USER_API, ServerSection
@@ -113,6 +113,7 @@ class Configuration:
     relay_queue: RelayQueueSection = table(RelayQueueSection, shared=False)
     submission: SubmissionSection = table(SubmissionSection, shared=True)
     web_push: WebPushSection = table(WebPushSection, shared=True)
+    webhooks: WebhooksSection = table(WebhooksSection, shared=True)
     doctor: DoctorSection = table(DoctorSection, shared=False)
     appearance: AppearanceSection = table(AppearanceSection, shared=False)
     cluster: ClusterSection = table(ClusterSection, shared=False)

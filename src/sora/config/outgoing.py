@@ -165,3 +165,12 @@ class WebPushSection:
         "URL by which push services can reach you. Default: `mailto:postmaster@` and the host name.",
         example="mailto:admin@example.org",
     )
+
+
+@attrs.frozen(kw_only=True)
+class WebhooksSection:
+    """Webhooks, which tell programs of deliveries and changed accounts. `sora-admin webhooks` sets the receivers."""
+
+    max_age: float = setting(
+        in_range(DURATION, 1), 7 * DAY, "An event that its receiver has not accepted within this time is dropped."
+    )

@@ -171,6 +171,25 @@ JOB_STUCK_ITEMS: Final = REGISTRY.add_gauge(
     highest=True,
 )
 
+WEBHOOK_EVENTS: Final = REGISTRY.add_counter(
+    "sora_webhook_events_total",
+    "Counts the events of each webhook that were `sent`, have `failed` once more, or were `dropped` for their age.",
+    ("webhook", "outcome"),
+)
+WEBHOOK_WAITING: Final = REGISTRY.add_gauge(
+    "sora_webhook_waiting_events", "Shows the events that wait for each webhook.", ("webhook",), highest=True
+)
+WEBHOOK_OLDEST: Final = REGISTRY.add_gauge(
+    "sora_webhook_oldest_event_seconds", "Shows the age of each webhook's oldest event.", ("webhook",), highest=True
+)
+WEBHOOK_FAILURES: Final = REGISTRY.add_gauge(
+    "sora_webhook_consecutive_failures",
+    "Shows the failed requests of each webhook since its last successful one.",
+    ("webhook",),
+    highest=True,
+)
+WEBHOOK_GAUGES: Final = (WEBHOOK_WAITING, WEBHOOK_OLDEST, WEBHOOK_FAILURES)
+
 LOG_DROPPED: Final = REGISTRY.add_counter(
     "sora_log_lines_dropped_total", "Counts the log lines that were dropped because the log was written too slowly."
 )

@@ -45,6 +45,11 @@ _PROBLEM_RESPONSE: Final[dict[str, Any]] = {
     "description": "The request is refused.",
     "content": {"application/problem+json": {"schema": {"$ref": "#/components/schemas/Problem"}}},
 }
+_EVENT_HEADERS: Final = {
+    "webhook-id": "The event's id, which is the same in each attempt.",
+    "webhook-timestamp": "The time of this attempt, in seconds since 1970.",
+    "webhook-signature": "Signatures by HMAC-SHA256, as Standard Webhooks specifies them.",
+}
 IDEMPOTENCY_PARAMETER: Final = {
     "name": "Idempotency-Key",
     "in": "header",
@@ -60,22 +65,45 @@ def make_document(
     base: str,
     *,
     description: str = "Administers a sora mail store.",
+    events: Mapping[str, type] | None = None,
 ) -> dict[str, Any]:
-    """Return the document; `base` is the common beginning of all paths."""
+    """Return the document. `base` is the common beginning of all paths; `events` has the data of each webhook."""
     components: dict[str, Any] = {"Problem": _PROBLEM_SCHEMA}
     paths: dict[str, Any] = {}
     for operation in operations:
         paths.setdefault(operation.path, {})[operation.method.lower()] = _describe_operation(operation, components)
+    webhooks = {name: {"post": _describe_event(name, data, components)} for name, data in (events or {}).items()}
     return {
         "openapi": "3.1.0",
         "info": {"title": "sora", "version": __version__, "description": description},
         "servers": [{"url": base}],
         "security": [{"key": []}],
         "paths": paths,
+        **({"webhooks": webhooks} if webhooks else {}),
         "components": {
             "schemas": components,
             "securitySchemes": {"key": {"type": "http", "scheme": "bearer"}},
         },
+    }
+
+
+def _describe_event(name: str, data: type, components: dict[str, Any]) -> dict[str, Any]:
+    properties = {
+        "type": {"type": "string", "enum": [name]},
+        "timestamp": {"type": "string", "format": "date-time"},
+        "data": make_schema(data, components),
+    }
+    schema = {"type": "object", "properties": properties, "required": list(properties), "additionalProperties": True}
+    return {
+        "operationId": name.replace(".", "_"),
+        "summary": data.__doc__,
+        "security": [],
+        "parameters": [
+            {"name": field, "in": "header", "description": meaning, "required": True, "schema": {"type": "string"}}
+            for field, meaning in _EVENT_HEADERS.items()
+        ],
+        "requestBody": {"required": True, "content": {"application/json": {"schema": schema}}},
+        "responses": {"2XX": {"description": "The event is accepted. After any other answer, it is sent again."}},
     }
 
 

@@ -82,6 +82,8 @@ _STATUSES: Final[tuple[tuple[type[errors.SoraError], HTTPStatus], ...]] = (
     (errors.NoSuchScript, HTTPStatus.NOT_FOUND),
     (errors.NoSuchMaster, HTTPStatus.NOT_FOUND),
     (errors.NoSuchApiKey, HTTPStatus.NOT_FOUND),
+    (errors.NoSuchWebhook, HTTPStatus.NOT_FOUND),
+    (errors.WebhookExists, HTTPStatus.CONFLICT),
     (errors.MasterExists, HTTPStatus.CONFLICT),
     (errors.ApiKeyExists, HTTPStatus.CONFLICT),
     (errors.AccountExists, HTTPStatus.CONFLICT),

@@ -23,6 +23,7 @@ from tests.unit.servers.admin_api.api_case import ApiTestCase
 SECRET = "geheim" * 10
 PRIVATE = re.compile(
     r".*\.(password|password_hash|key|chain|script|reply.*|vacation_(text|subject)|version)|.*(profile|account)\.name"
+    r"|.*webhook\.url"
 )
 """The parameters whose values must not be recorded, as `operation.parameter`."""
 SAMPLES = (
@@ -91,7 +92,9 @@ class AllOperationsTests(RunnerCase):
     def check_records(self, operation: Operation[Any]) -> None:
         parameters, rules = find_values(operation.command), find_member_rules(operation.command)
         samples = {
-            name: [SECRET] if PRIVATE.fullmatch(f"{operation.name}.{name}") else make_samples(parameter.kind)
+            name: ["http://127.0.0.1:9/" * (name == "url") + SECRET]
+            if PRIVATE.fullmatch(f"{operation.name}.{name}")
+            else make_samples(parameter.kind)
             for name, (parameter, _) in parameters.items()
         }
         required = [name for name, (_, default) in parameters.items() if default is attrs.NOTHING]
@@ -102,7 +105,7 @@ class AllOperationsTests(RunnerCase):
             events = [self.record_call(operation, {**others, name: value}) for value in values]
             self.assertLess(events[0].status, 300, events)
             self.assertEqual(len({(one.email, one.mailbox, one.detail) for one in events}), len(values), events)
-            if values == [SECRET]:
+            if SECRET in str(values):
                 self.assertIn(name, events[0].detail.split())
         everything = {name: values[0] for name, values in samples.items()}
         self.assertEqual(self.record_call(operation, everything, key="reader").status, 403)

@@ -54,6 +54,7 @@ from sora.host.checks.service_checks import (
     check_storage,
     check_user_directory,
 )
+from sora.host.checks.webhook_checks import check_webhooks
 from sora.host.configuration_check import RemarkSeverity
 from sora.host.setup.zone import find_public_addresses
 from sora.net.dns_client import DnsClient
@@ -75,6 +76,7 @@ CHECKS: Final[dict[str, Check]] = {
     "owners": check_owners,
     "forwards": check_forwards,
     "queue": check_queue,
+    "webhooks": check_webhooks,
     "attachments": check_attachments,
     "disk": check_disk,
     "clock": check_clock,
@@ -82,7 +84,7 @@ CHECKS: Final[dict[str, Check]] = {
     "backups": check_backups,
 }
 """All checks in the order in which they run. Functions that are not coroutines may block."""
-BACKEND_CHECKS: Final = (check_mail, check_attachments, check_journal, check_backups)
+BACKEND_CHECKS: Final = (check_mail, check_webhooks, check_attachments, check_journal, check_backups)
 """The checks that have nothing to examine on a proxy."""
 MAIL_HOST_CHECKS: Final = (
     *(check_ports, check_certificates, check_mail, check_dns, check_relay, check_forwards),

@@ -47,6 +47,7 @@ from sora.administration.operations import (
     trace,
     uploads,
     usage,
+    webhooks,
 )
 from sora.rest.openapi import make_document
 from sora.rest.operation import NoParameters, OperationList
@@ -94,6 +95,7 @@ OPERATIONS: Final = OperationList(
         *domain_links.OPERATIONS,
         *domains.OPERATIONS,
         *organisations.OPERATIONS,
+        *webhooks.OPERATIONS,
     )
 )
 require_audit_rules(OPERATIONS)
@@ -107,4 +109,4 @@ async def get_description(caller: AdministrationCaller, command: NoParameters) -
 
 @lru_cache
 def _make_description() -> bytes:
-    return json.dumps(make_document(OPERATIONS, BASE), ensure_ascii=False).encode()
+    return json.dumps(make_document(OPERATIONS, BASE, events=webhooks.EVENTS), ensure_ascii=False).encode()

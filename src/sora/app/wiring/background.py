@@ -40,6 +40,7 @@ from sora.jobs.sort_keys import SortKeyPacker
 from sora.jobs.text_index import TextIndexer
 from sora.jobs.text_packing import TextPacker
 from sora.jobs.upload import Uploader
+from sora.jobs.webhooks import WebhookSender
 from sora.jobs.worker import BackgroundWorker
 from sora.mail.filtering.event_filing import EventScriptRunner
 from sora.mail.texts.attachment_reader import AttachmentReader
@@ -53,6 +54,7 @@ from sora.recovery.journal.watch import KEEP_MIN, WriterWatch
 from sora.recovery.journal.writer import JournalWriter
 from sora.recovery.restore.verification import BodyVerifier
 from sora.recovery.states import Activity
+from sora.relay.webhook_client import WebhookClient
 from sora.storage.disk.recent_bodies import RecentBodyReader
 from sora.storage.interfaces.mail_store import BodySource
 from sora.storage.postgres.mail.retention import MessageAgeLimits
@@ -138,9 +140,8 @@ def make_mail_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
     yield from _pause_unless(Activity.RUN_JOBS, own_work, services)
     yield _make_health_watcher(services, watch)
     yield _make_disk_watcher(services)
-    yield from _pause_unless(
-        Activity.CONTACT_OTHERS, (make_web_push_job(services), *make_relay_jobs(services)), services
-    )
+    senders = (make_web_push_job(services), _make_webhook_sender(services), *make_relay_jobs(services))
+    yield from _pause_unless(Activity.CONTACT_OTHERS, senders, services)
     # These stop last, so that the last segment has the work of the others.
     yield from filter(None, (keeper, *_make_backup_jobs(services, keeper), watch))
 
@@ -369,6 +370,18 @@ def _make_event_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
             scripts=store.scripts,
         )
         yield EventRunner(store.mailbox_events, scripts, clock=services.reactor, feed=store.feed)
+
+
+def _make_webhook_sender(services: ServerServices) -> WebhookSender:
+    store = services.store
+    return WebhookSender(
+        store.webhooks,
+        store.leases,
+        partial(WebhookClient, services.reactor),
+        clock=services.reactor,
+        feed=store.feed,
+        max_age=services.configuration.webhooks.max_age,
+    )
 
 
 def _make_disk_watcher(services: ServerServices) -> FullDiskWatcher:

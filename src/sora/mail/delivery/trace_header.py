@@ -21,6 +21,7 @@ _STORED_TRACE: Final = re.compile(
     rb"(Received: from .*\n\tby \S+ with (?:UTF8)?LMTP.*\n(?:\t.*\n)*)"
 )
 _STORED_TRACE_MAX: Final = 8_192
+_RETURN_PATH: Final = re.compile(rb"Return-Path: <([^<>]*)>")
 _RECEIVED_FOR: Final = re.compile(rb"\tfor <([^<>]+)>")
 
 
@@ -87,6 +88,13 @@ def split_trace_header(raw: bytes) -> tuple[StoredTrace | None, bytes]:
     decode = partial(bytes.decode, errors="replace")
     trace = StoredTrace(decode(sender), decode(recipient), None if original is None else decode(original), received)
     return trace, raw[match.end() :]
+
+
+def read_envelope(trace: bytes) -> tuple[str, str]:
+    """Return the sender in a trace header, and the recipient as the sender wrote it."""
+    matches = _RETURN_PATH.match(trace), _RECEIVED_FOR.search(trace)
+    sender, recipient = ("" if match is None else match[1].decode(errors="replace") for match in matches)
+    return sender, recipient
 
 
 def _format_address_literal(peer: str) -> str:

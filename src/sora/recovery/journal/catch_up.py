@@ -42,6 +42,8 @@ SELECT relname::text FROM pg_class WHERE oid IN (SELECT confrelid FROM pg_constr
 """
 _SUMMARY_TABLES: Final = ("database_epoch", "domain_quotas")
 """Both sides change these by themselves, and `_FINISH` makes them right."""
+_EVENT_TABLE: Final = "webhook_events"
+"""Both sides may have sent the same event. If it returns, it is merely repeated."""
 _LOG_TABLES: Final = ("api_calls", "master_uses")
 """A database adds rows to these even before it is checked. Nothing refers to them, so they can get other ids."""
 _AFTER_CHANGES: Final = {
@@ -161,7 +163,7 @@ class JournalCatchUp:
         clashes = f"{table.select_noted_keys(_IS_OWN_NOTE)} INTERSECT {replayed}"
         if table.name in _LOG_TABLES:
             self._cursor.execute(f"UPDATE {table.name} SET id = DEFAULT WHERE id IN ({clashes})")
-        elif table.name not in _SUMMARY_TABLES:
+        elif table.name not in (*_SUMMARY_TABLES, _EVENT_TABLE):
             self._cursor.execute(f"{clashes} LIMIT 1")
             if self._cursor.rowcount:
                 raise HistoriesParted(

@@ -41,6 +41,7 @@ _MAIL_TABLES: Final = frozenset(
         *("body_texts", "waiting_texts", "text_copies", "packed_texts", "text_packs"),
         *("thread_links", "thread_moves", "linked_mailboxes", "linked_accounts", "object_changes", "object_states"),
         *("deliveries", "audit_events", "api_calls", "master_uses", "domain_quotas", "import_progress"),
+        "webhook_events",
     )
 )
 """Losing changes of these tables gives nobody access, and sends nothing. `import-s3` brings the mail back."""

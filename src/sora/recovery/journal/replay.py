@@ -183,4 +183,6 @@ class JournalReplay:
             run("SELECT setval(to_regclass(quote_ident(%s)), %s)", (name, value))
         if self._ring is None:
             run(_FORGET_SECRETS, {"salt_key": salt_key})
+            if "webhooks" in self.columns:
+                run("DELETE FROM webhooks; DELETE FROM webhook_events")
         run(_RECORD_POSITION, {"position": str(point.position), "number": point.position.number})

@@ -27,7 +27,7 @@ _COMPARED_TABLES: Final = (RECORDED | {"alias_domains", "linked_domains"}) - {
     *("private_readers", "private_seen", "share_notifications", "filter_targets", "second_factor_keys"),
     *("deliveries", "audit_events", "master_uses", "api_calls", "backups", "certificates", "authority_accounts"),
     *("keys", "switches", "schema_version", "database_epoch", "awaited_addresses", "unmerged_states"),
-    *("move_marks", "left_rows", "own_cell"),
+    *("move_marks", "left_rows", "own_cell", "webhook_events"),
 }
 _IGNORED_COLUMNS: Final = frozenset(
     (
@@ -35,7 +35,7 @@ _IGNORED_COLUMNS: Final = frozenset(
         *("id", "created_at", "changed_at", "deleted_at", "given_at", "moved_at", "paused_until", "last_used"),
         *("disconnected_at", "sign_in_generation", "addresses_at_leaving", "removed_aliases", "applied"),
         *("scram", "former_scrams", "moment", "guesses", "guessed_at", "failed_at", "failure", "audit_id"),
-        *("storage", "messages", "mailboxes", "counted_at", "storage_elsewhere", "messages_elsewhere"),
+        *("storage", "messages", "mailboxes", "counted_at", "storage_elsewhere", "messages_elsewhere", "is_paused"),
     )
 )
 _MERGED_TABLES: Final = {table.name for table in MOVED_TABLES if table.part.value.restore is PartFate.RETURNS}

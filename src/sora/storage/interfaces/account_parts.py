@@ -82,11 +82,11 @@ class AccountPart(Enum):
     )
 
 
-STAYING_DATA: Final = ("the delivery trace", "the audit log", "masters", "API keys", "certificates")
+STAYING_DATA: Final = ("the delivery trace", "the audit log", "masters", "API keys", "webhooks", "certificates")
 """The data that stays behind in a move."""
 CELL_DATA: Final = (*STAYING_DATA, "organisations with their terms and domains")
 """The data that belongs to a database and to no account. Only a whole restore has it."""
-SECRETS: Final = ("passwords", "second factors", "masters", "API keys", "certificates")
+SECRETS: Final = ("passwords", "second factors", "masters", "API keys", "webhooks", "certificates")
 """What the journal restores only with the key of its secrets."""
 
 

@@ -195,7 +195,7 @@ class NewMessage:
     flags: int = 0
     keywords: tuple[str, ...] = ()
     internal_date: datetime | None = None
-    """None: the present time."""
+    """None: the present time. A message with a `trace` and without a date is a delivery, which webhooks announce."""
     uid: int | None = None
     """The UID on another server. If it does not exceed all UIDs assigned here, the next UID is used instead."""
     seen_by: AccountId | None = None

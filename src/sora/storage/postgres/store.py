@@ -56,6 +56,7 @@ from sora.storage.postgres.mail.text_index import PostgresTextIndexes
 from sora.storage.postgres.mail.texts import PostgresTexts
 from sora.storage.postgres.mail.thread_links import PostgresThreadLinks
 from sora.storage.postgres.mail.uploads import PostgresUploads
+from sora.storage.postgres.mail.webhooks import PostgresWebhooks
 from sora.storage.postgres.maintenance.backups import PostgresBackups
 from sora.storage.postgres.maintenance.certificates import PostgresCertificates
 from sora.storage.postgres.maintenance.clock import PostgresClock
@@ -173,6 +174,7 @@ class PostgresStore(MailStore):
         self.submissions = PostgresSubmissions(self.database, self.messages)
         self.grants = PostgresGrants(*parts, self.accounts)
         self.mailbox_events = PostgresMailboxEvents(*parts)
+        self.webhooks = PostgresWebhooks(*parts)
         self.recoveries = PostgresRecovery(*parts)
         self.deleted_mail = PostgresDeletedMail(*parts)
         self.retention = PostgresRetention(*parts)

@@ -26,6 +26,7 @@ DIGESTS: Final = {
     "handover-7": "17f2462a486fcfa4",
     "handover-8": "92d557397fdfa15f",
     "handover-9": "48fbb9d4e1b624b4",
+    "handover-10": "d34c41c2237156dc",
 }
 """The digest of `describe_handover` for each version. That of a released version must not change."""
 

@@ -271,6 +271,7 @@ class DomainOwnerTests(OrganisationCase):
         ended_otherwise = {
             "administrators.domains": "an array; `remove_domain` takes the name out",
             "masters.domains": "the same",
+            "webhooks.domains": "the same",
             "grants.domain": "ends with its mailbox, whose owner is in that domain",
             "domain_usage.domain": "`count_domains` deletes the rows of a domain without a quota",
         }

@@ -83,6 +83,7 @@ _IS_IN_USE: Final = SqlStatement("SELECT domain_is_served(%(domain)s)")
 _IS_ADMINISTERED: Final = SqlStatement("""
 SELECT 1 FROM api_keys WHERE domain = %(domain)s
  UNION SELECT 1 FROM masters WHERE %(domain)s = ANY (domains)
+ UNION SELECT 1 FROM webhooks WHERE %(domain)s = ANY (domains)
  UNION SELECT 1 FROM administrators
         WHERE %(domain)s = ANY (domains) AND account_id NOT IN (SELECT account_id FROM absent_accounts)
 """)

@@ -24,7 +24,7 @@ LEFT_OUT: Final = frozenset(
         *("quota_notices", "changed_quotas", "sent_recipients"),
         # These describe running processes.
         *("leases", "describing", "destinations", "stuck_items", "challenges", "unbroken", "queued_notices"),
-        *("backup_progress", "clock_watch"),
+        *("backup_progress", "clock_watch", "webhook_failures"),
         # Every restore ends all sign-ins.
         *_SIGN_IN_TABLES,
         # These belong to the journal itself.
@@ -40,6 +40,7 @@ _MINOR_COLUMNS: Final = {
     "secrets": ("last_used",),
     "mailboxes": ("recent_from", "recent"),
     "waiting_texts": ("account_id", "due_at"),
+    "webhook_events": ("attempts", "next_at"),
     "domain_quotas": ("storage", "messages", "mailboxes"),
 }
 """Columns whose change starts no segment, but waits for the next one. A restore does no harm if it lacks them."""
@@ -69,6 +70,7 @@ SECRET_TABLES: Final = {
     "keys": ClearRows("name = 'catalogue'"),
     "second_factor_keys": ClearRows(),
     "masters": ClearRows(),
+    "webhooks": ClearRows(),
     "api_keys": ClearRows(),
     "api_calls": ClearRows(),
 }

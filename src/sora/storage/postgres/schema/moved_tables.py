@@ -182,6 +182,8 @@ LOCAL_TABLES: Final = (
     *("domain_quotas", "domain_usage"),
     # After a move, an account that is nearly full is told once more.
     *("quota_notices", "changed_quotas"),
+    # After a move, the former cell sends the events that wait.
+    *("webhooks", "webhook_events", "webhook_failures"),
 )
 """Tables that stay in their cell. Only the restore of a whole backup brings them back."""
 

@@ -63,7 +63,7 @@ COMMENT ON FUNCTION provide_organisation IS 'Return the organisation of a domain
 
 CREATE OR REPLACE FUNCTION provide_named_domains() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
-    IF TG_TABLE_NAME IN ('administrators', 'masters') THEN
+    IF TG_TABLE_NAME IN ('administrators', 'masters', 'webhooks') THEN
         PERFORM provide_organisation(d) FROM unnest(NEW.domains) AS d;
     ELSIF NEW.domain IS NOT NULL THEN
         PERFORM provide_organisation(NEW.domain);

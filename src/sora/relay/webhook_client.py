@@ -1,0 +1,122 @@
+"""Posts events to a receiver, signed as the specification Standard Webhooks says.
+
+A URL can contain a secret, and an answer can repeat the URL. So no text of a failure is taken from either.
+"""
+
+import hmac
+import json
+import os
+import time
+from base64 import b64decode, b64encode
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import UTC
+from functools import lru_cache
+from typing import Any, Final
+from urllib.parse import unquote_to_bytes, urlsplit
+
+from OpenSSL import SSL
+from service_identity import CertificateError, VerificationError
+from twisted.internet import error as network
+from twisted.internet.defer import CancelledError
+from twisted.web.client import BrowserLikePolicyForHTTPS
+from twisted.web.iweb import IPolicyForHTTPS
+from zope.interface import implementer
+
+from sora import aio
+from sora.storage.interfaces.webhooks import SECRET_PREFIX, WebhookEvent, WebhookReceiver
+from sora.web_client import LimitedWebClient, StaleConnection, WebAnswer
+
+REQUESTS_AT_ONCE: Final = 4
+REQUEST_TIMEOUT: Final = 20.0
+_ANSWER_MAX: Final = 4_096
+
+
+def sign_request(secrets: Sequence[str], id: str, timestamp: int, body: bytes) -> dict[str, str]:
+    """Return the header fields that identify an event, with a signature for each secret."""
+    content = f"{id}.{timestamp}.".encode() + body
+    digests = (hmac.digest(b64decode(secret.removeprefix(SECRET_PREFIX)), content, "sha256") for secret in secrets)
+    signatures = " ".join(f"v1,{b64encode(digest).decode()}" for digest in digests)
+    return {"webhook-id": id, "webhook-timestamp": str(timestamp), "webhook-signature": signatures}
+
+
+@implementer(IPolicyForHTTPS)
+class _CachedTlsPolicy:
+    """Verifies certificates as browsers do. Twisted's policy would load all trusted ones again for each request."""
+
+    def __init__(self) -> None:
+        self._find_creator = lru_cache(1)(BrowserLikePolicyForHTTPS().creatorForNetloc)  # type: ignore[no-untyped-call]
+
+    def creatorForNetloc(self, hostname: bytes, port: int) -> Any:  # noqa: N802  Twisted's name
+        return self._find_creator(hostname, port)
+
+
+class WebhookClient:
+    """The connections to one receiver."""
+
+    def __init__(self, reactor: aio.Reactor) -> None:
+        self._reactor = reactor
+        self._client = LimitedWebClient(
+            reactor,
+            body_max=_ANSWER_MAX,
+            persistent=True,
+            idle_connections_max=REQUESTS_AT_ONCE,
+            contextFactory=_CachedTlsPolicy(),
+        )
+
+    async def post_event(self, receiver: WebhookReceiver, event: WebhookEvent) -> str | None:
+        """Post an event, and return why that has failed; None if the receiver has accepted it."""
+        request = aio.start(self._send_request(receiver, event))
+        try:
+            status = (await aio.timeout(request, REQUEST_TIMEOUT, self._reactor, TimeoutError)).status
+        except Exception as error:  # noqa: BLE001  whatever a request meets is the receiver's trouble
+            if isinstance(cause := _find_cause(error), CancelledError | network.ConnectingCancelledError):
+                raise CancelledError from None
+            return _describe_failure(cause)
+        if 200 <= status < 300:
+            return None
+        return f"the answer has the status {status}" + (
+            ", and redirects are not followed" if 300 <= status < 400 else ""
+        )
+
+    async def _send_request(self, receiver: WebhookReceiver, event: WebhookEvent) -> WebAnswer:
+        timestamp = f"{event.at.astimezone(UTC):%Y-%m-%dT%H:%M:%S.%fZ}"
+        body = json.dumps({"type": event.type, "timestamp": timestamp, "data": event.data}).encode()
+        headers = sign_request(receiver.secrets, event.id, int(time.time()), body)
+        headers["Content-Type"] = "application/json"
+        parts = urlsplit(receiver.url)
+        if parts.username is not None:
+            credentials = unquote_to_bytes(f"{parts.username}:{parts.password or ''}")
+            headers["Authorization"] = f"Basic {b64encode(credentials).decode()}"
+        url = parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl()
+        while True:
+            # The receiver may have closed an idle connection in this moment.
+            with suppress(StaleConnection):
+                return await self._client.send_request("POST", url, headers, data=body, allow_redirects=False)
+
+    async def close(self) -> None:
+        """Close idle connections."""
+        await self._client.close()
+
+
+def _find_cause(error: BaseException) -> BaseException:
+    """Return the error that Twisted's client has wrapped."""
+    while reasons := getattr(error, "reasons", None):
+        error = reasons[0].value
+    return error
+
+
+def _describe_failure(error: BaseException) -> str:
+    match error:
+        case TimeoutError():
+            return f"no complete answer in {REQUEST_TIMEOUT:g} seconds"
+        case network.DNSLookupError():
+            return "the host name has no address"
+        case network.ConnectError():
+            return "cannot connect" + (f": {os.strerror(error.osError)}" if isinstance(error.osError, int) else "")
+        case VerificationError() | CertificateError():
+            return "TLS has failed: the certificate is for another host"
+        case SSL.Error(args=[[*_, [*_, reason]]]):
+            return f"TLS has failed: {reason}"
+        case _:
+            return f"no valid answer ({type(error).__name__})"
