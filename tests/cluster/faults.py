@@ -32,6 +32,7 @@ from tests.cluster.mail_load import PASSWORD, AccountLoad
 from tests.cluster.programs import list_missing_programs
 from tests.cluster.second_cell import AccountMover, SecondCell
 from tests.faults.network_hosts import NetworkHosts, can_create_hosts
+from tests.support.webhook_sink import WebhookSink
 
 STAYING, MOVING = "stays@example.org", "moves@example.org"
 FAULT_SECONDS: Final = (4.0, 8.0)
@@ -101,6 +102,10 @@ def run_faults(cell: LocalCell, network: NetworkHosts, options: argparse.Namespa
             with contextlib.closing(cell.connect_to_primary("postgres")) as connection:
                 connection.cursor().execute(_ADD_MAILBOXES, (options.mailboxes,))
                 connection.cursor().execute("CHECKPOINT")
+        hosts = (NODES[0], *(() if second is None else (second.node,)))
+        receiver = stack.enter_context(WebhookSink(cell.addresses["client"]))
+        for host in hosts:
+            cell.run_admin("webhooks", "add", "all", receiver.url, host=host)
         loads = [AccountLoad(cell, address, options.seed) for address in (STAYING, MOVING)]
         movers = [] if second is None else [AccountMover(cell, MOVING, report)]
         for client in (*loads, *movers):
@@ -114,11 +119,12 @@ def run_faults(cell: LocalCell, network: NetworkHosts, options: argparse.Namespa
         problems = [problem for mover in movers for problem in mover.finish()]
         for load in loads:
             load.stop()
-            problems += load.check_inbox()
+            problems += load.check_inbox(receiver)
             record = load.record
             report(f"{load.address}: {len(record.acknowledged)} acknowledged, {len(record.uids)} seen with their UIDs")
+        report(f"{len(receiver.list_data())} events of deliveries, in {len(receiver.requests)} requests")
         # The mailboxes that SQL has added are not complete.
-        for host in () if options.mailboxes else (NODES[0], *(() if second is None else (second.node,))):
+        for host in () if options.mailboxes else hosts:
             try:
                 cell.run_admin("check", host=host)
             except CellFailure as error:

@@ -15,7 +15,8 @@ from typing import Any, Final
 
 import attrs
 
-from tests.cluster.cell import PROXY, LocalCell
+from tests.cluster.cell import PROXY, CellFailure, LocalCell
+from tests.support.webhook_sink import WebhookSink
 
 PASSWORD: Final = "a secret of the test"
 DELIVERY_PAUSE: Final = 0.2
@@ -176,8 +177,8 @@ class AccountLoad:
                 self.record.uids.add((letter.number, letter.uid))
                 self._checked_uid = max(self._checked_uid, letter.uid)
 
-    def check_inbox(self) -> list[str]:
-        """Read all messages, and return the differences from what was acknowledged."""
+    def check_inbox(self, receiver: WebhookSink) -> list[str]:
+        """Read all messages, and return the differences from what was acknowledged and announced."""
         inbox: list[StoredLetter] = []
 
         def read_inbox() -> bool:
@@ -188,7 +189,14 @@ class AccountLoad:
             return False
 
         self._cell.wait_until(read_inbox, f"all messages of {self.address}")
-        return [f"{self.address}: {problem}" for problem in self.record.compare(inbox)]
+        problems = self.record.compare(inbox)
+        delivered = Counter(letter.number for letter in inbox if letter.number % 2)
+        try:
+            self._cell.wait_until(lambda: receiver.count_deliveries(self.address) == delivered, "the events")
+        except CellFailure:
+            events = receiver.count_deliveries(self.address)
+            problems.append(f"no event for {list(delivered - events)}, too many for {list(events - delivered)}")
+        return [f"{self.address}: {problem}" for problem in problems]
 
 
 def _check_answer(answer: tuple[str, Any]) -> Any:

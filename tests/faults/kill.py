@@ -6,6 +6,7 @@ run compares all accounts with what was acknowledged. `--first N --kills 1` repe
 """
 
 import argparse
+import contextlib
 import os
 import random
 import shutil
@@ -37,6 +38,8 @@ from tests.faults.kill_points import (
 from tests.faults.load import LoadGenerator, LoadUser
 from tests.faults.oracle import PROBLEM_KINDS, FaultProblem
 from tests.support.async_clients import ImapClientSession, NoAnswer, open_imap
+from tests.support.waiting import WaitTimedOut, poll_until
+from tests.support.webhook_sink import WebhookSink
 
 USERS: Final = tuple(f"user{number}@example.org" for number in range(4))
 _FLAGS_LOSS: Final = 2.0
@@ -100,6 +103,7 @@ class KillRun:
         self.plan: KillPlan | None = None
         """The current kill."""
         self.following_kills: tuple[FollowingKill, ...] = ()
+        self.receiver: WebhookSink | None = None
         self._check_interval = check_interval
         self._orphans: list[int] = []
         """Processes that must end because their parent was killed."""
@@ -118,11 +122,20 @@ class KillRun:
             users=dict.fromkeys(USERS, PASSWORD),
         )
 
+    async def add_receiver(self) -> None:
+        """Add a receiver of webhooks, whose events `check_everything` counts."""
+        sink = self.receiver = WebhookSink()
+        await self.environment.run_with_store(
+            lambda store: store.webhooks.add_receiver("all", sink.url, "whsec_AAAA", ["message.delivered"], [])
+        )
+
     async def stop(self) -> None:
         """End the server and all connections."""
         if hasattr(self, "load"):
             self.load.disconnect()
         await self.environment.stop()
+        if self.receiver is not None:
+            self.receiver.close()
 
     # ------------------------------------------------------------ one kill
 
@@ -402,6 +415,20 @@ class KillRun:
         for user in self.load.users:
             await self._check_account(user, None, all_octets=True)
         await self._run_check()
+        if self.receiver is not None:
+            await self._check_events(self.receiver)
+
+    async def _check_events(self, receiver: WebhookSink) -> None:
+        """Each stored delivery has exactly one event, and no other message has one."""
+        with contextlib.suppress(WaitTimedOut):
+            await poll_until(lambda: not self.environment.execute_sql("SELECT FROM webhook_events"), pause=0.2)
+        for user in self.load.users:
+            address, seen = user.account.user, user.account.seen
+            deliveries = self.load.deliveries[address].items()
+            stored = Counter(number for number, is_acknowledged in deliveries if is_acknowledged or number in seen)
+            if (events := receiver.count_deliveries(address)) != stored:
+                text = f"{address}: no event for {list(stored - events)}, too many for {list(events - stored)}"
+                self._add_problems([FaultProblem("events", text)])
 
     def write_logs(self, directory: Path, number: int) -> None:
         """Write the server's log and the last operations on each account, to find the cause of a problem."""
@@ -424,6 +451,7 @@ async def run(reactor: Any, options: argparse.Namespace) -> KillSummary:
     deadline = time.monotonic() + options.minutes * 60
     try:
         await kill_run.start()
+        await kill_run.add_receiver()
         for number in range(options.first, options.first + options.kills):
             plan = await kill_run.run_kill(number)
             following = "".join(f", {kill.target} after {kill.delay:.2f} s" for kill in kill_run.following_kills)
@@ -453,6 +481,7 @@ async def run(reactor: Any, options: argparse.Namespace) -> KillSummary:
     seconds = {target: round(longest, 1) for target, longest in summary.recovery_seconds.items()}
     print_line(f"longest time until the server worked again, in seconds: {seconds}")
     print_line(f"acknowledged: {dict(kill_run.load.counts.kinds)}")
+    print_line(f"events: {len(kill_run.receiver.list_data())}, in {len(kill_run.receiver.requests)} requests")
     return summary
 
 

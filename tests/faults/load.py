@@ -62,6 +62,8 @@ class LoadGenerator:
         self.counts = LoadCounts()
         self.users = [LoadUser(ExpectedAccount(address), password) for address, password in users.items()]
         self.problems: list[FaultProblem] = []
+        self.deliveries: dict[str, dict[int, bool]] = {address: {} for address in users}
+        """For each recipient and message, whether the delivery was acknowledged."""
         self.on_acknowledgement: Callable[[str], None] = lambda _: None
         """Called with the kind of each acknowledged request as soon as the answer arrives."""
         self.set_ports(imap_port=imap_port, lmtp_port=lmtp_port)
@@ -123,6 +125,7 @@ class LoadGenerator:
 
     def record_result(self, message: SentMessage, recipient: str, code: int | None) -> None:
         """Record the reply code of a delivery to one recipient; None if there was no reply."""
+        self.deliveries[recipient][message.number] = code == 250
         if code == 250:
             self._accounts[recipient].record_acknowledgement(message.number)
             self.counts.add_acknowledgement("deliver")

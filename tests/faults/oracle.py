@@ -49,7 +49,19 @@ class FaultProblem:
     text: str
 
 
-PROBLEM_KINDS: Final = ("lost", "doubled", "flags", "octets", "numbers", "step", "refused", "slow", "orphans", "check")
+PROBLEM_KINDS: Final = (
+    "lost",
+    "doubled",
+    "flags",
+    "octets",
+    "numbers",
+    "step",
+    "refused",
+    "slow",
+    "orphans",
+    "check",
+    "events",
+)
 
 
 def parse_flags(text: bytes) -> frozenset[str]:

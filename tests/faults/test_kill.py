@@ -56,6 +56,7 @@ class KillTests(unittest.TestCase):
         await run.start()
         # Trial waits for the cleanup even if the test is interrupted.
         self.addCleanup(lambda: aio.start(run.stop()))
+        await run.add_receiver()
         for plan in plans:
             self.patch(kill, "draw_plan", lambda *_, plan=plan, **__: plan)
             await run.run_kill(plan.number)

@@ -35,6 +35,7 @@ def run_checks(world: World, client_count: int | None, *, is_complete: bool) -> 
             eventually(partial(check_mail, world, person))
             world.verified[person.name] = copies
     eventually(partial(check_relay, world))
+    check_webhooks(world)
     eventually(partial(check_sign_ins, world), 4)
     users = [person for person in world.model.list_present() if person.can_sign_in]
     for _ in users[:client_count]:
@@ -48,6 +49,26 @@ def run_checks(world: World, client_count: int | None, *, is_complete: bool) -> 
     world.touched.clear()
     if is_complete:
         check_storage(world)
+
+
+def check_webhooks(world: World) -> None:
+    """Each delivered copy has one event, and nothing else has one. A new or restored cell first gets its receiver."""
+    installation = world.installation
+    for cell in world.settings.cells:
+        eventually(partial(_provide_receiver, world, cell))
+    eventually(
+        lambda: compare("the events", "of letters", installation.receiver.count_deliveries(), world.model.delivered)
+    )
+
+
+def _provide_receiver(world: World, cell: str) -> None:
+    call = partial(world.installation.call_api, cell)
+    status, answer = call("GET", "/webhooks")
+    if status == 200 and not answer["webhooks"]:
+        status, answer = call("POST", "/webhooks", {"name": "all", "url": world.installation.receiver.url})
+    elif status == 200 and answer["webhooks"][0]["paused"]:
+        status, answer = call("PATCH", "/webhooks/all", {"paused": False})
+    expect(status < 300, f"the receiver of webhooks cannot be set up: {cell}: {answer}")
 
 
 def compare(kind: str, subject: str, actual: Any, expected: Any) -> None:

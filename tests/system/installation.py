@@ -25,6 +25,7 @@ from tests.support import warm
 from tests.support.blocking_clients import eventually, expect, request
 from tests.support.programs import free_ports
 from tests.support.server import start_sora
+from tests.support.webhook_sink import WebhookSink
 from tests.system.model import DOMAIN, SECOND_DOMAIN
 from tests.system.relay import RecordingRelay
 
@@ -103,6 +104,7 @@ class Installation:
         self.has_cells = len(settings.cells) > 1
         self.buckets = {cell: blockingCallFromThread(reactor, fake_s3.Server, reactor) for cell in settings.cells}
         self.relay = RecordingRelay(DOMAIN, self.find_door("lmtp"))
+        self.receiver = WebhookSink()
         self.keys = [bytes([1]) * 32]
         """The sealing keys. The last one is active."""
         self.slapd = ldap_server.get_slapd() if settings.has_directory else None
@@ -127,6 +129,7 @@ class Installation:
         for bucket in self.buckets.values():
             blockingCallFromThread(reactor, bucket.stop)
         self.relay.close()
+        self.receiver.close()
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def empty_database(self, name: str) -> None:

@@ -123,6 +123,8 @@ class SystemModel:
     day: int = 0
     home: str = "one"
     """The cell for new accounts."""
+    delivered: Counter[int] = attrs.field(factory=Counter)
+    """How many copies of each letter deliveries have stored."""
     sent_outside: Counter[int] = attrs.field(factory=Counter)
 
     def list_present(self) -> list[Person]:
@@ -163,6 +165,7 @@ class SystemModel:
         for person in keepers:
             is_filed = person.filed_topic == choose_topic(number) and not person.has_left
             person.add_copy("Archive" if is_filed else "INBOX", number)
+            self.delivered[number] += 1
         if any(OUTSIDE in person.targets for person in reached):
             self.sent_outside[number] += 1
         return bool(keepers) or number in self.sent_outside

@@ -82,6 +82,7 @@ class SeededRun:
             stack.enter_context(world.connections)
             try:
                 installation.start()
+                checks.check_webhooks(world)
                 for _ in itertools.islice(self._take_steps(world, numbers, outcome), count):
                     pass
                 _run_checks(world, outcome, None, is_complete=True)
@@ -104,6 +105,7 @@ class SeededRun:
             if STEPS[name].is_drastic:
                 # Copies that are still on their way would make the outcome of the step uncertain.
                 eventually(lambda: checks.check_relay(world))
+                checks.check_webhooks(world)
             world.begin_step(number)
             if world.hours > _HOURS_MAX:
                 STEPS["pass_days"].run(world)

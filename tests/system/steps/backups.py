@@ -124,6 +124,7 @@ def _predict_restore(world: World, cell: str, backup: SystemModel) -> SystemMode
     require(not any(one.is_deleted and present.day - one.deleted_on > GRACE_DAYS for one in earlier.values()))
     restored.day = present.day
     restored.home, restored.sent_outside = present.home, present.sent_outside
+    restored.delivered = present.delivered
     # A person of the backup who has been in another cell may be gone there.
     restored.people = {name: one for name, one in earlier.items() if one.cell == cell}
     require(all(name in present.people or name not in world.departures for name in restored.people))
@@ -173,6 +174,7 @@ def _take_steps(world: World, names: tuple[str, ...], count: int) -> None:
         with contextlib.suppress(NotPossible):
             STEPS[world.pick(names)].run(world)
     eventually(partial(checks.check_relay, world))
+    checks.check_webhooks(world)
 
 
 @step(0.7, is_drastic=True)
