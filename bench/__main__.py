@@ -27,6 +27,7 @@ from bench.report import (
 from bench.rounds import measure_workloads
 from bench.servers.selection import SERVER_NAMES, ServerSelection, start_servers
 from bench.soak import run_soak_test
+from bench.webhooks import run_webhook_benchmark
 from bench.workloads.table import WORKLOAD_GROUPS, WORKLOADS
 
 _QUICK_SIZES = BenchmarkSizes(
@@ -93,6 +94,8 @@ def _parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
     installation.add_argument("--mbox", type=Path, metavar="FILE", help="the stored mail (default: 12 MB, generated)")
     counts = parser.add_argument_group("the instructions of store, append, deliver and phone")
     counts.add_argument("--instructions", action="store_true", help="count them; with --only, --settings, --checkout")
+    webhooks = parser.add_argument_group("webhooks: their delay, a dead receiver, and its backlog")
+    webhooks.add_argument("--webhooks", action="store_true", help="measure this; with --rounds, --workers, --checkout")
     options = parser.parse_args(arguments)
     _check_options(parser, options)
     return options
@@ -183,6 +186,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return run_installation_benchmark(options)
     if options.instructions:
         return run_instruction_count(options)
+    if options.webhooks:
+        return run_webhook_benchmark(options)
     if options.list:
         sys.stdout.writelines(
             f"{name:24} per {workload.item}{', repeated' if workload.is_repeated else ''}\n"
