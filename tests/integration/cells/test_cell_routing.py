@@ -11,9 +11,11 @@ from base64 import b64encode
 from contextlib import closing
 from datetime import UTC, datetime
 from typing import Any
+from urllib.parse import unquote
 
 from sora.admin.move.mover import AccountMover, find_subject
 from sora.admin.move.placement import place_domain
+from sora.administration.parameters import NOTICE_HEADER
 from sora.aio import get_reactor, returns_deferred
 from sora.app.processes import memory_tuning
 from sora.app.single_process import SingleProcessServer
@@ -188,10 +190,18 @@ class CellRoutingTests(CellTests):
             accounts = (await self.cells.open_cell(cell)).store.accounts
             forward = ForwardRow(targets=(ForwardTarget(target),))
             await accounts.set_forward((await accounts.read_account(address)).id, forward)
-        for name in ("b", "c"):
-            await self.call_ok("POST", f"/domains/{name}.example/rename", {"main_domain": f"{name}2.example"})
+        notices = [await in_thread(self.rename_domain, f"{name}.example", f"{name}2.example") for name in "bc"]
+        self.assertEqual(notices, [f"these forwards now lead to b2.example instead of b.example: {ANN}", ""])
         targets = await self.read_targets(ANN, "kim@c2.example", "ben@b2.example")
         self.assertEqual(targets, [["ben@b2.example"], [BEN], [kim]])
+
+    def rename_domain(self, former: str, present: str) -> str:
+        """Rename a domain, and return the notices."""
+        with closing(http.client.HTTPConnection("127.0.0.1", self.ports["http_api"], timeout=60)) as connection:
+            path, key = f"/api/v1/domains/{former}/rename", {"Authorization": f"Bearer {_API_KEY}"}
+            status, answer, headers = request(connection, "POST", path, {"main_domain": present}, key)
+        self.assertEqual(status, 200, answer)
+        return unquote(headers.get(NOTICE_HEADER, ""))
 
     def read_actions(self, key: str, query: str = "") -> list[str]:
         """Return the actions of the audit log, from pages of one event."""

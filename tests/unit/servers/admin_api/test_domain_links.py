@@ -1,13 +1,16 @@
 """Operations that link, alias and rename domains, and what other operations do in linked domains."""
 
 from functools import partial
+from urllib.parse import unquote
 
 from twisted.internet.defer import Deferred
 
+from sora.administration.parameters import NOTICE_HEADER
 from sora.core.errors import NoSuchAccount
 from sora.mail.address_directory import AddressDirectory, find_own_addresses
 from sora.mail.delivery.recipient_admission import RecipientAdmission
 from sora.mail.delivery.recipient_lookup import resolve_recipients
+from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.interfaces.model import NewMailbox
 from tests.unit.servers.admin_api.api_case import ApiTestCase
 
@@ -25,6 +28,16 @@ class DomainLinkOperationTests(ApiTestCase):
         self.ids = {one: self.successResultOf(create(one, "", [NewMailbox("INBOX")])) for one in (ANN, BOB)}
         self.call_ok("PUT", f"/groups/{STAFF}")
         self.call_ok("PUT", f"/groups/{STAFF}/members/{BOB}")
+
+    def test_rename_names_the_forwards_whose_mere_addresses_it_has_changed(self) -> None:
+        self.call_ok("PUT", f"/forwards/all@{B}", {"targets": [BOB, STAFF]})
+        for account in self.ids.values():
+            self.successResultOf(
+                self.store.accounts.set_forward(account, ForwardRow(targets=(ForwardTarget(f"zoe@{B}"),)))
+            )
+        answer = self.call("POST", f"/domains/{B}/rename", {"main_domain": "c.example"})
+        notice = f"these forwards now lead to c.example instead of {B}: {ANN}, bob@c.example"
+        self.assertEqual(unquote(answer.headers[NOTICE_HEADER.lower()]), notice)
 
     def test_list_names_a_group_of_another_domain_only_after_a_link(self) -> None:
         self.refused(409, "PUT", f"/forwards/all@{A}", {"targets": [STAFF]})
