@@ -49,6 +49,8 @@ class DeparturesContract(StoreContract):
         self.assertEqual(await find(since, [moved.thread], by_thread=True), [self.work])
         self.assertEqual(await find(since, [unmoved.email]), [])
         self.assertEqual(await find({}, [unmoved.email]), [self.inbox])
+        self.assertEqual(await find({}, [unmoved.email], only_named=True), [])
+        self.assertEqual(await find(since, [moved.email], only_named=True), [self.work])
 
     async def test_message_with_the_deleted_flag_has_no_destination(self) -> None:
         (uid,) = await self.fill(1, flags=DELETED)
