@@ -4,12 +4,12 @@ from tests.budget.counting import MESSAGES
 from tests.budget.round_trip_case import BudgetTests, append
 from tests.support.long import long_test
 
-LARGE = 100_000
+LARGE = 200_000
 
 
 class LargeSearchTests(BudgetTests):
     @long_test
-    async def test_third_search_for_a_sender_among_100000_messages_reads_only_new_messages(self) -> None:
+    async def test_third_search_for_a_sender_among_200000_messages_reads_only_new_messages(self) -> None:
         client = await self.signed_in("SELECT INBOX")
         count = MESSAGES
         while count < LARGE:

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import closing, suppress
 from datetime import UTC, datetime
 from functools import partial
-from typing import Final
+from typing import Final, cast
 
 import attrs
 
@@ -163,19 +163,30 @@ class Searcher:
             self._answers.is_complete(edition, question, view.uids)
         view_result = await self._narrow_candidates(edition, mailbox, view, resolved, among)
         uids, undecided = view_result.uids, view_result.undecided
+        is_new = view_result.undecided_count and (not view_result.complete or view_result.has_asked_packs)
+        if not is_new or among is not None:
+            question = None
+        elif question is not None and not is_lasting(resolved):
+            # The store may know newer flags than the view, and no flag may get into a cached result. So it is asked
+            # only the question, unless flags have spared it some messages.
+            if view_result.undecided_count == self._answers.count_unchecked(edition, question, view_result.searched):
+                resolved = SearchCriteria((cast(Step, question),))
+                among = None if len(undecided) == view.count else undecided
+            else:
+                question = None
         if undecided and not view_result.complete:
             results = await self._search_store(mailbox, view, resolved, undecided)
-            uids = _merge_uids(uids, view.select_announced([uid for part in results for uid in part.uids]))
+            found = view.select_announced([uid for part in results for uid in part.uids])
             undecided = [uid for part in results for uid in part.undecided]
             if among is not None:
                 wanted = set(among)
-                uids, undecided = (list(filter(wanted.__contains__, some)) for some in (uids, undecided))
+                found, undecided = (list(filter(wanted.__contains__, some)) for some in (found, undecided))
+            uids = _merge_uids(uids, found)
         if undecided:
             uids = _merge_uids(uids, await self._search_bodies(mailbox, view, resolved, undecided))
-        is_new = view_result.undecided_count and (not view_result.complete or view_result.has_asked_packs)
         if is_new and len(uids) >= _PAUSE_FROM and self._pause is not None:
             await self._pause()
-        if is_new and among is None and question is not None and forget_count == self._answers.forget_count:
+        if question is not None and forget_count == self._answers.forget_count:
             self._answers.store_search_result(
                 edition, question, view_result.searched, uids, checked_count=view_result.undecided_count
             )
@@ -223,11 +234,13 @@ class Searcher:
         matched_uids = view.uids
         matched = await self._match_columns(edition, columns, matched_uids)
         known: dict[Step, Callable[[array[int]], MatchMasks]] = {}
+        # All passes must see the same flags, because their result may be cached as that of one criterion.
+        version = mailbox.version
 
         def search_memory() -> _ViewResult:
             # The masks are of no use if the view has changed meanwhile.
             by_column = matched if view.uids is matched_uids else {}
-            return self._search_memory(edition, criteria, view.make_columns(mailbox.version), by_column, known, among)
+            return self._search_memory(edition, criteria, view.make_columns(version), by_column, known, among)
 
         first = view_result = search_memory()
         as_read = list(dict.fromkeys(filter(is_reader_step, steps)))
