@@ -1,6 +1,6 @@
 """Copies from a real Dovecot are stopped or killed at random. Dovecot must stay the same, and the move succeed.
 
-These tests run with Dovecot 2.3 and 2.4. `SORA_COPY_SEEDS=20` runs more seeds.
+These tests run with Dovecot 2.3 and 2.4. `SORA_MOVE_SEEDS=20` runs more seeds.
 """
 
 import contextlib
@@ -17,6 +17,7 @@ from tempfile import TemporaryDirectory, TemporaryFile
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from sora.migration.maildir.dovecot import Dovecot
 from tests.integration.clients.panel_dovecot import HOST, start_panel_dovecot
 from tests.support import warm
 from tests.support.blocking_clients import BlockingImapClient
@@ -71,7 +72,8 @@ class InterruptedCopyTests(SynchronousTestCase):
         self.old = self.enterContext(start_panel_dovecot(folder, [self.ann, self.bob], driver, parts))
         self.staging = folder / "staging"
         self.staging.mkdir()
-        shutil.chown(self.staging, "mail")
+        self.staging.chmod(0o755)
+        shutil.chown(self.staging, self.random.choice(("mail", "mail", "root")))
         paths = (f"--config={self.lab.config}", f"--dovecot-config={self.old.config}", f"--staging={self.staging}")
         self.command = ("migrate-dovecot", *paths, f"--user={self.ann}")
 
@@ -85,7 +87,8 @@ class InterruptedCopyTests(SynchronousTestCase):
             client.ask_imap(f"CREATE {name}")
             client.run(f"SUBSCRIBE {name}")
             for _ in range(count):
-                message = b"Subject: %d\r\n\r\ntext\r\n" % self.random.getrandbits(48)
+                number = self.random.getrandbits(48)
+                message = b"Message-ID: <%d@example.net>\r\nSubject: %d\r\n\r\ntext\r\n" % (number, number)
                 client.run(f'APPEND {name} "{self.random.randint(10, 28)}-Mar-2024 12:00:00 +0000"', message)
             client.run(f"SELECT {name}")
             for flag in ("Seen", "Flagged", "Deleted"):
@@ -132,6 +135,10 @@ class InterruptedCopyTests(SynchronousTestCase):
                 with contextlib.suppress(ProcessLookupError):
                     send(process.pid, number)
             process.wait(warm.LIMIT)
+        if (send, number) == (os.killpg, signal.SIGKILL):
+            # Dovecot can take two minutes to remove the lock of a killed process.
+            for lock in self.old.folder.glob("mail/**/dovecot-uidlist.lock"):
+                lock.unlink(missing_ok=True)
 
     def interrupt_copy(self) -> None:
         """End a copy after a random number of files, or when it begins to record a Maildir that it reads in place."""
@@ -180,6 +187,18 @@ class InterruptedCopyTests(SynchronousTestCase):
         self.assertRegex(self.old.run_doveadm("quota", "get", "-u", self.ann), r"MESSAGE +12 ")
         self.assertEqual(os.listdir(self.staging), [self.ann])
 
+    def test_restore_replaces_the_mailboxes_of_an_encrypted_maildir_that_have_passed_their_uids(self) -> None:
+        """A move back leaves such mailboxes if it is interrupted after the restore, and sora then gets mail."""
+        self.random = random.Random(0)  # noqa: S311
+        self.start_servers("maildir", ["global key"])
+        with self.old.sign_in(self.ann) as client:
+            self.change_mail(client, 3)
+        self.lab.admin(*self.command)
+        for name in ("INBOX", "Work", "Work/Büro"):
+            self.old.run_doveadm("expunge", "-u", self.ann, "mailbox", name, "1")
+        Dovecot(str(self.old.config)).restore_copy(self.ann, str(self.staging / self.ann))
+        self.assert_both_have_the_same_mail()
+
     def test_later_copy_replaces_a_staged_inbox_that_does_not_match_and_keeps_keys_and_uids(self) -> None:
         self.random = random.Random(0)  # noqa: S311
         self.start_servers("mdbox", ["folder keys", "attributes by user"])
@@ -208,7 +227,7 @@ class InterruptedCopyTests(SynchronousTestCase):
         self.assertLessEqual({"R&D", "Büro", "Büro/Post", "Büro/New"}, set(subscribed))
 
 
-for _seed in range(int(os.environ.get("SORA_COPY_SEEDS", "2"))):
+for _seed in range(int(os.environ.get("SORA_MOVE_SEEDS", "2"))):
     setattr(
         InterruptedCopyTests,
         f"test_interrupted_copy_leaves_dovecot_as_it_was_with_seed_{_seed}",

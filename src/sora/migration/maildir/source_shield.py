@@ -14,7 +14,8 @@ directory:
 | `lazy_expunge`        | retain the mail that it deletes from the copy       | no retention                    |
 
 Options of `doveadm` do this. They outrank the user database, and a kill leaves nothing to undo. They are also passed
-for plugins that seem to be absent, because the user database can load further ones.
+for plugins that seem to be absent, because the user database can load further ones. A set-up in which the copy would
+share a directory with the original is refused.
 """
 
 import os
@@ -34,6 +35,7 @@ from sora.storage.disk.root_access import FileOwner, act_as, read_file_safely
 
 _ATTRIBUTES_FILE: Final = "attributes"
 _QUOTA_ROOT: Final = re.compile(r"quota\d*")
+_NAMESPACE_PATH: Final = re.compile(r"namespace/([^/]+)/(mail_(?:inbox_|index_|index_private_|cache_|control_)?path)")
 
 
 @attrs.frozen(kw_only=True)
@@ -59,6 +61,7 @@ class SourceShield:
 
         Each call needs new ones, because it may delete keys from its copy of the attributes.
         """
+        self._refuse_shared_paths()
         attributes = self._read_attributes()
         with open_private_folder(copy, self.mail_user) as (folder, descriptor):
             if attributes is not None:
@@ -66,6 +69,20 @@ class SourceShield:
             file = None if attributes is None else f"{folder}/{_ATTRIBUTES_FILE}"
             overrides = self._list_newer_overrides(file) if self._is_newer else self._list_older_overrides(file, folder)
             yield [word for setting in overrides for word in ("-o", setting)]
+
+    def _refuse_shared_paths(self) -> None:
+        """Dovecot 2.4 gives the copy other paths, except for those that a namespace sets."""
+        settings = {**self.settings, **self.user_fields}
+        for key, value in settings.items():
+            if value and (match := _NAMESPACE_PATH.fullmatch(key)):
+                section = f"namespace/{match[1]}"
+                is_main = settings.get(f"{section}/inbox") == "yes" or not settings.get(f"{section}/prefix")
+                # dsync leaves out further namespaces with their own mail.
+                if is_main or not settings.get(f"{section}/mail_path"):
+                    raise PathUnreadable(
+                        f"nothing is copied, because the copy would share the {match[2]} of `namespace {match[1]}`: "
+                        "set that outside the namespace, or use `sora-admin pull`"
+                    )
 
     def _list_older_overrides(self, attributes: str | None, folder: str) -> Iterator[str]:
         yield f"mail_attribute_dict=file:{attributes}" if attributes else "mail_attribute_dict="

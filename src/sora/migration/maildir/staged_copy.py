@@ -19,12 +19,14 @@ import shutil
 import stat
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from itertools import filterfalse
 from pathlib import Path
 from typing import Final
 
+from sora.migration.maildir import uidlist
 from sora.migration.maildir.folders import MESSAGE_FOLDERS
 from sora.migration.maildir.state_database import FILE_NAME
-from sora.migration.safe_files import PathUnreadable, open_folder
+from sora.migration.safe_files import PathUnreadable, open_folder, read_control_file
 from sora.storage.disk.root_access import FileOwner
 
 _PRIVATE_ENDING: Final = ",private"
@@ -47,7 +49,30 @@ def lock_copy(path: str, mail_user: FileOwner | None) -> Iterator[int]:
         # Some network file systems have no locks.
         with suppress(OSError):
             fcntl.flock(folder, fcntl.LOCK_EX)
+        _undo_killed_writes(folder)
         yield folder
+
+
+def _undo_killed_writes(copy: int) -> None:
+    """Remove the lock files of a killed dsync, and the messages to which it had not yet given UIDs.
+
+    Dovecot could wait two minutes for such a lock, and would give these messages the UIDs of others.
+    """
+    with os.scandir(copy) as entries:
+        paths = [entry.name for entry in entries if entry.name[0] == "." and entry.is_dir(follow_symlinks=False)]
+    for path in (".", *paths):
+        with open_folder(path, within=copy) as folder:
+            names = os.listdir(folder)
+            if f"{uidlist.FILE_NAME}.lock" in names:
+                numbers = uidlist.parse_uidlist(read_control_file(uidlist.FILE_NAME, within=folder))
+                for directory in set(MESSAGE_FOLDERS).intersection(names):
+                    with open_folder(directory, within=folder) as inner:
+                        for file in filterfalse(numbers.find_entry, os.listdir(inner)):
+                            _remove_entry(file, inner)
+            for name in names:
+                # A name with a dot at its beginning can be a mailbox.
+                if name.endswith(".lock") and name[0] != ".":
+                    _remove_entry(name, folder)
 
 
 def has_record(copy: int) -> bool:

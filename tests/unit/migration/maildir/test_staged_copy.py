@@ -47,6 +47,16 @@ class StagedCopyTests(SynchronousTestCase):
         with lock_copy(str(self.copy), None):
             self.assertEqual(((self.copy / "record").read_text(), os.listdir(self.staging)), ("second", ["ann"]))
 
+    def test_locks_and_unnumbered_messages_of_a_killed_dsync_are_removed(self) -> None:
+        work = self.copy / ".Work"
+        (self.copy / ".Door.lock").mkdir()
+        (work / "dovecot-uidlist").write_text("3 V7 N3\n1 :one\n2 :two,S=4\n")
+        for name in ("dovecot-uidlist.lock", "cur/two,S=4:2,S", "cur/three"):
+            (work / name).touch()
+        with lock_copy(str(self.copy), None):
+            self.assertCountEqual(os.listdir(work / "cur"), ["one", "two,S=4:2,S"])
+            self.assertEqual([path.name for path in self.copy.rglob("*.lock")], [".Door.lock"])
+
     def test_private_folders_of_killed_runs_are_removed_unless_dsync_still_runs(self) -> None:
         for user in ("ann", "bob"):
             (self.staging / f"{user},private").mkdir()
