@@ -30,6 +30,14 @@ function wrapChildren(element, wrapper) {
   element.append(wrapper);
 }
 
+/** Return an element that gives words the emphasis and the spacing of their block. @param {Element} block */
+function makeSpanLike(block) {
+  const { fontWeight, fontStyle, whiteSpace } = getComputedStyle(block);
+  const span = document.createElement("span");
+  Object.assign(span.style, { fontWeight, fontStyle, whiteSpace });
+  return span;
+}
+
 /** Keep the spaces at both ends of some words, which HTML would drop. @param {Element} words */
 function protectOuterSpaces(words) {
   const walker = document.createTreeWalker(words, NodeFilter.SHOW_TEXT);
@@ -56,12 +64,14 @@ export function copySelection(event) {
   if (!isWords && !selection.toString().includes(FORMAT_END)) return;
   event.preventDefault();
   if (isWords) protectOuterSpaces(copy);
-  // The elements around the selection give it its format. But words out of one item or cell are no list or table.
+  // The elements around the selection give it its format. But it does not take its item, cell or quotation along.
+  const border = isWords ? ANY_BLOCK : "li, td, th, blockquote";
   let around = findElement(range.commonAncestorContainer);
-  while (around?.parentElement?.isContentEditable && !around.matches("li, td, th, blockquote")) {
+  while (around?.parentElement?.isContentEditable && !around.matches(border)) {
     wrapChildren(copy, around.cloneNode());
     around = around.parentElement;
   }
+  if (isWords && around) wrapChildren(copy, makeSpanLike(around));
   event.clipboardData?.setData("text/html", readMarkup(copy));
   event.clipboardData?.setData("text/plain", selection.toString().replaceAll(FORMAT_END, "").replaceAll("\xa0", " "));
   if (event.type === "cut") document.execCommand("delete");
