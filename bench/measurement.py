@@ -4,11 +4,19 @@ import math
 import resource
 import ssl
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 import attrs
 
-from bench.driver import ConnectionScripts, DriverResult, LoadDriver, PeriodicCall, ScriptedConnection, Step
+from bench.driver import (
+    ClientScript,
+    ConnectionScripts,
+    DriverResult,
+    LoadDriver,
+    PeriodicCall,
+    ScriptedConnection,
+    Step,
+)
 from bench.figures import RoundFigures
 from bench.machine import measure_sync_seconds, read_busy_seconds
 from bench.messages import make_message
@@ -175,12 +183,15 @@ class Measurement:
         missing = [user for user in users if f"inbox of {user}" not in self.server.prepared]
         if not missing:
             return
-        scripts = (
-            make_delivery(make_message(number, 2048), make_address(user))
-            for user in missing
-            for number in range(message_count)
-        )
-        self.prepare((connection, scripts) for connection in self.open_lmtp(8))
+        # Each user has one connection. Simultaneous deliveries to one mdbox can crash Dovecot 2.3 by a deadlock.
+        waiting_users = iter(missing)
+
+        def make_scripts() -> Iterator[ClientScript]:
+            for user in waiting_users:
+                for number in range(message_count):
+                    yield make_delivery(make_message(number, 2048), make_address(user))
+
+        self.prepare((connection, make_scripts()) for connection in self.open_lmtp(8))
         self.server.settle()
         self.wait_for_background_work()
         self.server.prepared.update(f"inbox of {user}" for user in missing)
