@@ -25,7 +25,7 @@ def _leave(world: World, person: Person, successor: Person | None) -> None:
     world.model.let_leave(person)
     person.targets, person.keeps_copy = [] if successor is None else [successor.name], True
     for one in world.model.list_present():
-        if one.is_list and one.cell == person.cell and person.name in one.targets:
+        if one.is_list and person.name in one.targets:
             one.targets.remove(person.name)
 
 
