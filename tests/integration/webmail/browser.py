@@ -22,6 +22,18 @@ UNUSED_FEATURES: Final = (
     *("PreloadTopChromeWebUI", "SpareRendererForSitePerProcess", "BackForwardCache"),
 )
 """Parts of Chromium's own window, which take a second of processor time, and its cache of pages that were left."""
+CHROMIUM_OPTIONS: Final = (
+    "--no-sandbox",
+    "--disable-gpu",
+    "--disable-dev-shm-usage",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-extensions",
+    f"--disable-features={','.join(UNUSED_FEATURES)}",
+    "--no-first-run",
+    "--no-proxy-server",
+    "--host-resolver-rules=MAP * ~NOTFOUND , EXCLUDE 127.0.0.1 , EXCLUDE localhost",
+)
 STORED_DATA: Final = "indexeddb,service_workers,cache_storage"
 KEYS: Final = {"Tab": 9, "Enter": 13, "Escape": 27, " ": 32, "ArrowLeft": 37, "ArrowRight": 39, "ArrowDown": 40}
 
@@ -44,16 +56,7 @@ class Browser:
         arguments = [
             found,
             "--headless=new",
-            "--no-sandbox",
-            "--disable-gpu",
-            "--disable-dev-shm-usage",
-            "--disable-background-networking",
-            "--disable-component-update",
-            "--disable-extensions",
-            f"--disable-features={','.join(UNUSED_FEATURES)}",
-            "--no-first-run",
-            "--no-proxy-server",
-            "--host-resolver-rules=MAP * ~NOTFOUND , EXCLUDE 127.0.0.1 , EXCLUDE localhost",
+            *CHROMIUM_OPTIONS,
             "--remote-debugging-pipe",
             f"--user-data-dir={profile}",
             "about:blank",

@@ -1,0 +1,1 @@
+"""Both pages in real windows of WebKit, Firefox and Chromium."""
