@@ -94,7 +94,7 @@ class WheelTests(unittest.SynchronousTestCase):
         with zipfile.ZipFile(self.wheel) as archive:
             held = {name for name in archive.namelist() if ".dist-info/" not in name}
         # The copy has no git history, so it gets the version from which commits are counted.
-        manual_page = "sora-1.4.data/data/share/man/man1/sora-admin.1"
+        manual_page = "sora-1.5.data/data/share/man/man1/sora-admin.1"
         compiled = {name for name in held if name.endswith(".so")}
         self.assertEqual(held - compiled, wanted | {"twisted/plugins/sora_plugin.py", "sora/VERSION", manual_page})
         self.assertTrue(compiled <= {"sora/core/_octets.abi3.so"}, compiled)
