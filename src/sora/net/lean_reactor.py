@@ -1,4 +1,4 @@
-"""Shortens the main loop of Twisted's epoll reactor; no other file uses the reactor's private parts.
+"""Shortens the main loop of Twisted's epoll reactor, through the reactor's private parts.
 
 Twisted handles each event inside a logging context and finds out its type afterwards. `install` replaces the method
 that waits for events by a function that calls `doRead` or `doWrite` directly. It repeats that until another call is

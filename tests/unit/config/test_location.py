@@ -1,7 +1,9 @@
 """The configuration file and the state directory are found without reading the other settings."""
 
+import errno
 import os
 from pathlib import Path
+from typing import Any
 
 from twisted.trial import unittest
 
@@ -41,4 +43,27 @@ class LocationTests(unittest.SynchronousTestCase):
         self.file.write_text("")
         self.assertEqual(find_host_file(), self.file)
         (self.folder / "var" / "objects").mkdir(parents=True)
+        self.assertIsNone(find_host_file())
+
+    def refuse_paths(self, start: str) -> None:
+        """Let the system refuse a look at some paths. Permissions would not stop root."""
+        real_lstat = os.lstat
+
+        def read_status(path: Any, **options: Any) -> os.stat_result:
+            if str(path).startswith(start):
+                raise PermissionError(errno.EACCES, os.strerror(errno.EACCES), path)
+            return real_lstat(path, **options)
+
+        self.patch(os, "lstat", read_status)
+        self.patch(Path, "lstat", read_status)
+
+    def test_cli_uses_the_system_wide_config_in_a_closed_working_directory(self) -> None:
+        self.file.write_text("")
+        self.refuse_paths("var")
+        self.assertEqual(find_host_file(), self.file)
+
+    def test_cli_ignores_the_system_wide_config_beside_a_closed_state_directory(self) -> None:
+        self.file.write_text("")
+        (self.folder / "var").mkdir()
+        self.refuse_paths("var/")
         self.assertIsNone(find_host_file())
