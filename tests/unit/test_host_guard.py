@@ -81,6 +81,8 @@ EXPECTED_OUTCOMES = {
     "KeyError": ("os.environ['SORA_CONFIG']", "os.environ['PGHOST']", "os.environ['https_proxy']"),
     "done": (
         "assert not os.access(host / 'sora.toml', os.R_OK)",
+        "assert not os.path.lexists(host / 'sora.toml')",
+        "assert os.path.lexists(host / 'main.cf')",
         "os.environ['SORA_COMPILED']",
         "shutil.copy(host / 'main.cf', own)",
         "(own / 'c').symlink_to(host / 'main.cf'); (own / 'c').unlink()",
