@@ -1,6 +1,7 @@
 """Schemathesis hooks for what the descriptions cannot express: how to log in, and valid scripts and messages."""
 
 import os
+import re
 import uuid
 from typing import Any
 
@@ -16,6 +17,18 @@ MESSAGES = strategies.builds(
     strategies.text("abc äöü", max_size=20),
     strategies.text("abc äöü\n", max_size=200),
 )
+UNDESCRIBED_RULES = re.compile(
+    "the body has .* more than the limit"
+    "|is not the account's present main password"
+    "|use the `next_after` of an earlier answer"
+    "|give at least one of `sender` and `to`"
+    "|the file has no line of headings"
+    # The patterns of addresses know neither the length of a local part in octets, nor groups.
+    "|the local part is malformed|must not contain a \\+detail"
+    # In a query, a comma separates two flags.
+    "|flags: must have 1 to"
+)
+"""Reasons for which a request that fits its schema is rightly refused."""
 RECEIVER_URL = "http://127.0.0.1:9/events"
 schemathesis.openapi.format("uri", strategies.just(RECEIVER_URL))
 schemathesis.openapi.format("sieve", SCRIPTS)
@@ -52,3 +65,12 @@ def before_call(context: Any, case: Any, kwargs: Any) -> None:
     if name.isascii() and name.isprintable() and 0 < len(name) < 256 and " " not in name:
         one = str(uuid.uuid4())
         case.headers["Idempotency-Key"] = name[: -len(one)] + one if len(name) > len(one) else name + one
+
+
+@schemathesis.hook
+def filter_failure(context: Any, failure: Any, case: Any, response: Any) -> bool:
+    """Keep a failure, unless it comes from a rule that no schema can express."""
+    if failure.code == "ST202":
+        return not UNDESCRIBED_RULES.search(response.text)
+    # Older accounts can have domains that the DNS does not allow, so the parser accepts more than its pattern.
+    return not (failure.code == "ST201" and re.search(r"violates `(pattern|format)` at \S*domain", failure.message))

@@ -152,9 +152,9 @@ def _describe_answer(operation: Operation[Any], components: dict[str, Any]) -> d
     if operation.answer is None:
         return {"description": "Done."}
     if operation.answer is bytes:
-        # Generated clients drop an answer without a schema. They could not wait for the end of an event stream.
-        is_endless = operation.media_type == "text/event-stream"
-        content = {} if is_endless else {"schema": {"type": "string", "format": "binary"}}
+        # Generated clients drop an answer without a schema. But an event stream has no end, and JSON is no string.
+        is_download = operation.media_type not in ("text/event-stream", "application/json")
+        content = {"schema": {"type": "string", "format": "binary"}} if is_download else {}
         return {"description": "Done.", "content": {operation.media_type: content}}
     return {
         "description": "Done.",
