@@ -7,7 +7,7 @@ two nodes from sending the same events.
 | a receiver that                          | gets                     | a failure postpones the event       |
 |------------------------------------------|--------------------------|-------------------------------------|
 | works                                    | four requests at once    | by five seconds, and then ever more |
-| has failed `PROBING_FROM` times in a row | one probe after a pause  | only behind the other due events    |
+| fails `PROBING_FROM` new events in a row | one probe after a pause  | only behind the other due events    |
 | is paused                                | nothing                  |                                     |
 """
 
@@ -133,6 +133,9 @@ class _ReceiverChannel:
             return
         pause = _compute_pause(event.attempts, RETRY_PAUSE_MAX)
         self._retries.append(WebhookRetry(event.id, event.attempts + 1, pause, error))
+        if event.attempts:
+            # A receiver may refuse one event for good, and that must not delay the others.
+            return
         if self._failures == PROBING_FROM - 1:
             log.warn("the webhook {name} keeps failing: {why}", event="webhook-failing", name=name, why=error)
         # Requests that were already running must not lengthen the pause before the first probe.

@@ -184,7 +184,7 @@ WEBHOOK_OLDEST: Final = REGISTRY.add_gauge(
 )
 WEBHOOK_FAILURES: Final = REGISTRY.add_gauge(
     "sora_webhook_consecutive_failures",
-    "Shows the failed requests of each webhook since its last successful one.",
+    "Shows the failed first attempts and probes of each webhook since its last successful request.",
     ("webhook",),
     highest=True,
 )

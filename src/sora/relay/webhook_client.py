@@ -9,9 +9,8 @@ import os
 import time
 from base64 import b64decode, b64encode
 from collections.abc import Sequence
-from contextlib import suppress
 from datetime import UTC
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, Final
 from urllib.parse import unquote_to_bytes, urlsplit
 
@@ -19,7 +18,7 @@ from OpenSSL import SSL
 from service_identity import CertificateError, VerificationError
 from twisted.internet import error as network
 from twisted.internet.defer import CancelledError
-from twisted.web.client import BrowserLikePolicyForHTTPS
+from twisted.web.client import BrowserLikePolicyForHTTPS, RequestTransmissionFailed
 from twisted.web.iweb import IPolicyForHTTPS
 from zope.interface import implementer
 
@@ -89,10 +88,15 @@ class WebhookClient:
             credentials = unquote_to_bytes(f"{parts.username}:{parts.password or ''}")
             headers["Authorization"] = f"Basic {b64encode(credentials).decode()}"
         url = parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl()
-        while True:
-            # The receiver may have closed an idle connection in this moment.
-            with suppress(StaleConnection):
-                return await self._client.send_request("POST", url, headers, data=body, allow_redirects=False)
+        send = partial(self._client.send_request, "POST", url, headers, data=body, allow_redirects=False)
+        # The receiver may have closed each kept connection. Servers of HTTP/1.0 do so right after their answer.
+        for _ in range(2 * REQUESTS_AT_ONCE):
+            try:
+                return await send()
+            except (StaleConnection, RequestTransmissionFailed) as error:
+                if not isinstance(_find_cause(error), network.ConnectionClosed):
+                    raise
+        return await send()
 
     async def close(self) -> None:
         """Close idle connections."""

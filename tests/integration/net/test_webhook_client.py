@@ -12,13 +12,17 @@ from unittest import mock
 from standardwebhooks import Webhook, WebhookVerificationError
 from twisted.internet import reactor
 from twisted.internet.defer import CancelledError
+from twisted.internet.error import ConnectionDone
+from twisted.python.failure import Failure
 from twisted.trial import unittest
+from twisted.web.client import RequestTransmissionFailed
 
 from sora import aio
 from sora.net.tls import _make_self_signed
 from sora.relay import webhook_client
 from sora.relay.webhook_client import WebhookClient
 from sora.storage.interfaces.webhooks import WebhookEvent
+from sora.web_client import LimitedWebClient, WebAnswer
 from tests.support.programs import free_ports
 from tests.support.waiting import poll_until
 from tests.support.webhook_sink import WebhookSink
@@ -104,6 +108,11 @@ class WebhookClientTests(unittest.TestCase):
         self.sink.write_answer = close_once
         self.assertIsNone(await self.post_event())
         self.assertEqual(len(self.sink.requests), 3)
+
+    async def test_request_is_repeated_if_its_connection_ends_while_it_is_written(self) -> None:
+        outcomes = [RequestTransmissionFailed([Failure(ConnectionDone())]), WebAnswer(204)]
+        self.patch(LimitedWebClient, "send_request", mock.AsyncMock(side_effect=outcomes))
+        self.assertIsNone(await self.post_event())
 
     async def test_certificate_must_be_trusted_and_name_the_host(self) -> None:
         file, context = Path(self.mktemp()).absolute(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

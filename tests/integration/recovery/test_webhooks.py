@@ -33,6 +33,12 @@ class RestoredEventTests(EventCase):
         self.assertIn(b"message.delivered", clear)
         self.assertNotIn(HIDDEN.encode(), clear)
 
+    async def test_statements_that_postgresql_may_log_have_neither_url_nor_secret(self) -> None:
+        self.sql(f"ALTER TABLE webhooks ADD CHECK (current_query() NOT LIKE '%{HIDDEN}%') NOT VALID")
+        await self.store.webhooks.add_receiver("desk", HIDDEN, HIDDEN, [], [])
+        await self.store.webhooks.change_receiver("crm", {"url": HIDDEN, "secret": HIDDEN})
+        self.assertEqual(self.sql("SELECT url FROM webhooks"), [(HIDDEN,)] * 2)
+
     async def test_restore_brings_earlier_and_later_events_and_pauses_the_receiver(self) -> None:
         await self.deliver_with_event("later")
         first, later = self.read_events()

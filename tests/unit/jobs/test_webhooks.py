@@ -109,12 +109,15 @@ class WebhookSenderTests(unittest.SynchronousTestCase):
         self.queue_events(2 * BATCH_SIZE + 1)
         self.assertEqual((len(self.posted["crm"]), self.read_backlog().waiting), (2 * BATCH_SIZE + 1, 0))
 
-    def test_refused_event_is_repeated_with_its_id_after_growing_pauses(self) -> None:
+    def test_refused_event_is_repeated_with_its_id_after_growing_pauses_and_delays_no_other(self) -> None:
         self.refuse_events()
         self.queue_events()
-        self.assert_one_request_after(5, 10, 20)
+        self.assert_one_request_after(5, 10, 20, 40, 80, 160)
         self.assertEqual(len({event.id for event in self.posted["crm"]}), 1)
         self.assertEqual(self.read_backlog().last_error, REFUSAL)
+        self.answers.clear()
+        self.queue_events()
+        self.assertEqual(self.read_backlog().waiting, 1)
 
     def test_pause_of_an_event_grows_to_an_hour(self) -> None:
         self.refuse_events()

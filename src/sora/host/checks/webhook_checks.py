@@ -29,14 +29,16 @@ def _check_receiver(
     service: ExaminedService, receiver: WebhookReceiver, backlog: WebhookBacklog
 ) -> Iterator[DoctorFinding]:
     name = receiver.name
+    cell = service.configuration.selected_cell
+    arguments = f"{name} --cell {cell}" if cell else name
     if receiver.is_paused:
         text = f"the webhook {name} is paused, by a restore or by an operator; waiting events: {backlog.waiting}"
-        yield make_warning(text, f"run {service.format_command(f'webhooks set {name} --resume')}")
+        yield make_warning(text, f"run {service.format_command(f'webhooks set {arguments} --resume')}")
     elif backlog.oldest_age > LATE_FROM:
         text = f"the webhook {name} is more than an hour behind; waiting events: {backlog.waiting}"
         reason = f"; last error: {backlog.last_error}" if backlog.last_error else ""
         yield make_warning(
-            text + reason, f"repair the receiver, and run {service.format_command(f'webhooks test {name}')}"
+            text + reason, f"repair the receiver, and run {service.format_command(f'webhooks test {arguments}')}"
         )
     if backlog.dropped_at is not None and datetime.now(UTC) - backlog.dropped_at < DROPS_REPORTED_FOR:
         text = f"events for the webhook {name} were dropped after webhooks.max_age: {backlog.dropped} in all"
@@ -44,8 +46,11 @@ def _check_receiver(
 
 
 def compare_receivers(cells: Mapping[str, Sequence[WebhookReceiver]]) -> list[DoctorFinding]:
-    """Return a warning for each receiver that some cells lack, or have with another URL, other types or domains."""
-    settings = {cell: {one.name: (one.url, one.types, set(one.domains)) for one in own} for cell, own in cells.items()}
+    """Return a warning for each receiver that some cells lack, or in which they differ by more than its secret."""
+    settings = {
+        cell: {one.name: (one.url, one.types, set(one.domains), one.is_paused) for one in own}
+        for cell, own in cells.items()
+    }
     findings = []
     for name in sorted({name for own in settings.values() for name in own}):
         first = next(cell for cell, own in settings.items() if name in own)

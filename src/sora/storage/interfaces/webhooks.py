@@ -37,7 +37,7 @@ class WebhookReceiver:
     """Empty: all."""
     is_paused: bool
     failures: int
-    """Failed requests since the last successful one."""
+    """Failed first attempts and probes since the last successful request."""
     failure_age: float
     """The time since the last failed request."""
     due_in: float | None

@@ -16,23 +16,26 @@ from sora.storage.interfaces.webhooks import (
     WebhookReceiver,
     WebhookRetry,
 )
+from sora.storage.postgres.connection.binary import BinaryStatement
 from sora.storage.postgres.connection.statement import SqlStatement
 from sora.storage.postgres.rows import make_value
 from sora.storage.postgres.sql_store import SqlStore
 
-_ADD: Final = SqlStatement("""
+# The values of a `BinaryStatement` are not part of its text, which PostgreSQL logs after an error.
+_ADD: Final = BinaryStatement("""
 INSERT INTO webhooks (name, url, secret, types, domains)
-VALUES (%(name)s, %(url)s, %(secret)s, %(types)s::text[], %(domains)s::text[])
+VALUES (%(name)s, %(url)s, %(secret)s, string_to_array(%(types)s, ' '), string_to_array(%(domains)s, ' '))
     ON CONFLICT (name) DO NOTHING RETURNING announce_job_work_queued()::text
 """)
-_CHANGE: Final = SqlStatement(f"""
+_CHANGE: Final = BinaryStatement(f"""
 WITH changed AS (
     UPDATE webhooks
        SET url = coalesce(%(url)s::text, url), secret = coalesce(%(secret)s::text, secret),
            former_secret = CASE WHEN %(secret)s::text IS NULL THEN former_secret ELSE secret END,
            former_until = CASE WHEN %(secret)s::text IS NULL THEN former_until
                                ELSE now() + make_interval(secs => {SECRET_OVERLAP}) END,
-           types = coalesce(%(types)s::text[], types), domains = coalesce(%(domains)s::text[], domains),
+           types = coalesce(string_to_array(%(types)s, ' '), types),
+           domains = coalesce(string_to_array(%(domains)s, ' '), domains),
            is_paused = coalesce(%(is_paused)s::boolean, is_paused)
      WHERE name = %(name)s RETURNING id
 ), forgiven AS (
@@ -107,13 +110,14 @@ class PostgresWebhooks(SqlStore):
     async def add_receiver(
         self, name: str, url: str, secret: str, types: Sequence[str], domains: Sequence[str]
     ) -> None:
-        values = {"name": name, "url": url, "secret": secret, "types": list(types), "domains": list(domains)}
+        values = {"name": name, "url": url, "secret": secret, "types": " ".join(types), "domains": " ".join(domains)}
         if not await self._database.change(_ADD, values, mailboxes=()):
             raise WebhookExists(f"there is a webhook {name!r} already")
 
     @returns_deferred
     async def change_receiver(self, name: str, changes: Mapping[str, Any]) -> None:
-        values = {"name": name, **dict.fromkeys(_CHANGEABLE), **changes}
+        texts = {key: " ".join(value) if isinstance(value, list) else value for key, value in changes.items()}
+        values = {"name": name, **dict.fromkeys(_CHANGEABLE), **texts}
         if not await self._database.change(_CHANGE, values, mailboxes=()):
             raise NoSuchWebhook(f"there is no webhook {name!r}")
 

@@ -40,7 +40,7 @@ CREATE TABLE webhook_failures (
     dropped_at  timestamptz
 );
 COMMENT ON TABLE webhook_failures IS 'The failed requests and the expired events of a receiver.';
-COMMENT ON COLUMN webhook_failures.failures IS 'Failed requests since the last successful one.';
+COMMENT ON COLUMN webhook_failures.failures IS 'Failed first attempts and probes since the last successful request.';
 
 -- Triggers need their functions, which get their real text after the last delta. Until then, no receiver can be added.
 DO $stub$
