@@ -17,14 +17,15 @@ from sora.storage.interfaces.webhooks import (
     WebhookRetry,
 )
 from sora.storage.postgres.connection.binary import BinaryStatement
+from sora.storage.postgres.connection.database_client import DatabaseTransaction
 from sora.storage.postgres.connection.statement import SqlStatement
 from sora.storage.postgres.rows import make_value
 from sora.storage.postgres.sql_store import SqlStore
 
-# The values of a `BinaryStatement` are not part of its text, which PostgreSQL logs after an error.
 _ADD: Final = BinaryStatement("""
 INSERT INTO webhooks (name, url, secret, types, domains)
-VALUES (%(name)s, %(url)s, %(secret)s, string_to_array(%(types)s, ' '), string_to_array(%(domains)s, ' '))
+SELECT %(name)s::text, %(url)s, %(secret)s, string_to_array(%(types)s, ' '), string_to_array(%(domains)s, ' ')
+ WHERE %(name)s::text IS NOT NULL
     ON CONFLICT (name) DO NOTHING RETURNING announce_job_work_queued()::text
 """)
 _CHANGE: Final = BinaryStatement(f"""
@@ -111,15 +112,28 @@ class PostgresWebhooks(SqlStore):
         self, name: str, url: str, secret: str, types: Sequence[str], domains: Sequence[str]
     ) -> None:
         values = {"name": name, "url": url, "secret": secret, "types": " ".join(types), "domains": " ".join(domains)}
-        if not await self._database.change(_ADD, values, mailboxes=()):
+        if not await self._write_secrets(_ADD, values):
             raise WebhookExists(f"there is a webhook {name!r} already")
 
     @returns_deferred
     async def change_receiver(self, name: str, changes: Mapping[str, Any]) -> None:
         texts = {key: " ".join(value) if isinstance(value, list) else value for key, value in changes.items()}
         values = {"name": name, **dict.fromkeys(_CHANGEABLE), **texts}
-        if not await self._database.change(_CHANGE, values, mailboxes=()):
+        if not await self._write_secrets(_CHANGE, values):
             raise NoSuchWebhook(f"there is no webhook {name!r}")
+
+    async def _write_secrets(self, statement: BinaryStatement, values: dict[str, Any]) -> bool:
+        """Run a statement without its values in its text, which PostgreSQL logs after an error.
+
+        Returns whether it has written a row.
+        """
+
+        async def write(transaction: DatabaseTransaction) -> bool:
+            # Only a prepared statement has its values apart. This call prepares it, and changes nothing.
+            await transaction.fetch(statement, dict.fromkeys(values))
+            return bool(await transaction.fetch(statement, values))
+
+        return await self._database.transact(write)
 
     @returns_deferred
     async def remove_receiver(self, name: str) -> None:
