@@ -212,6 +212,21 @@ class InterruptedCopyTests(SynchronousTestCase):
             self.lab.admin(*self.command)
             self.assert_both_have_the_same_mail()
 
+    def test_mbox_is_refused_while_dovecot_takes_different_messages_of_a_folder_for_one(self) -> None:
+        self.random = random.Random(0)  # noqa: S311
+        self.start_servers("mbox", [])
+        self.old.run_doveadm("mailbox", "create", "-u", self.ann, "Work")
+        message = b"From a@example.net Sun Mar 10 12:00:00 2024\nSubject: %d\n\ntext \xe4\n\n"
+        inbox = self.old.folder / "mail" / self.ann / "mail/inbox"
+        inbox.write_bytes(message % 1 * 60 + message % 2)
+        shutil.chown(inbox, "mail", "mail")
+        (log := inbox.with_name("procmail.log")).write_text("This file is no mbox.\n" * 9)
+        shutil.chown(log, "mail", "mail")
+        self.assertIn("UIDs 1 and 61 in INBOX", warm.run("sora-admin", *self.command, expect=1).stderr)
+        self.old.run_doveadm("move", "-u", self.ann, "Work", "mailbox", "INBOX", "uid", "61")
+        self.lab.admin(*self.command)
+        self.assert_both_have_the_same_mail()
+
     def test_move_back_uses_the_folders_that_dovecot_spells_in_utf8(self) -> None:
         self.random = random.Random(0)  # noqa: S311
         self.start_servers("maildir", ["names in UTF-8"])
