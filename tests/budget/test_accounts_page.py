@@ -39,8 +39,7 @@ class AccountsPageTests(DatabaseTests):
 
     async def count_rows_read(self) -> int:
         """Return how many rows have been read so far, by sequential and index scans."""
-        await self.store.pool.query("SELECT pg_stat_force_next_flush()")
-        await self.store.pool.query("SELECT 1")
+        await self.flush_statistics()
         [(count,)] = self.sql("SELECT sum(seq_tup_read + idx_tup_fetch)::bigint FROM pg_stat_user_tables")
         return int(count)
 

@@ -30,7 +30,8 @@ class DatabaseWorkTests(DatabaseTests):
         await query("SELECT pg_stat_reset_single_function_counters(funcid) FROM pg_stat_user_functions")
         await query("SET track_functions = 'pl'")
         await change()
-        await query("RESET track_functions; SELECT pg_stat_force_next_flush()")
+        await query("RESET track_functions")
+        await self.flush_statistics()
         rows = await query("SELECT funcname::text FROM pg_stat_user_functions, generate_series(1, calls)")
         return sorted(name for (name,) in rows)
 

@@ -58,9 +58,7 @@ class IdleJobTests(DatabaseTests):
             self.addCleanup(job.subscribe_to_feed() or (lambda: None))
 
     async def count_rows_read(self) -> Counter[str]:
-        for store in (self.store, self.storage.store):
-            await store.pool.query("SELECT pg_stat_force_next_flush()")
-            await store.pool.query("SELECT 1")
+        await self.flush_statistics(self.storage.store)
         return Counter({table: rows for table, rows in self.sql(ROWS_READ) if table in self.filled_tables})
 
     async def run_round(self, job: BackgroundWorker) -> Counter[str]:

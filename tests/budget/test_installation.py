@@ -94,9 +94,7 @@ class InstallationTests(ServiceTests):
 
     async def read_counters(self) -> Counter[str]:
         pool = self.served_store.pool
-        for flushed in (self.store.pool, pool):
-            await flushed.query("SELECT pg_stat_force_next_flush()")
-            await flushed.query("SELECT 1")
+        await self.flush_statistics(self.served_store)
         counters = Counter(statements=pool.counters.round_trips, hashes=self.check_password.call_count)
         counters["rows"] = sum(rows for table, rows in self.sql(ROWS_READ) if table in GROWING_TABLES)
         for folder in ("objects", "backup"):

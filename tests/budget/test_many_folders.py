@@ -52,8 +52,7 @@ class ManyFoldersTests(JmapBudgetTestCase):
         self.addCleanup(self.sql, "TRUNCATE accounts, bodies CASCADE; ANALYZE")
 
     async def count_mailbox_rows(self) -> int:
-        await self.store.pool.query("SELECT pg_stat_force_next_flush()")
-        await self.store.pool.query("SELECT 1")
+        await self.flush_statistics()
         return int(dict(self.sql(ROWS_READ))["mailboxes"])
 
     async def mark_seen(self, mailbox: MailboxId) -> None:

@@ -82,6 +82,7 @@ class PlanTests(DatabaseTests):
 
     async def _set_up(self) -> None:
         await super()._set_up()
+        self.require_exact_statistics()
         fill = FILL.replace("{accounts}", str(ACCOUNTS)).replace("{per}", str(PER_MAILBOX)).replace("{{}}", "{}")
         self.load_rows(f"{fill} SELECT pg_stat_force_next_flush()")
         self.account = AccountId(1200)
@@ -91,8 +92,7 @@ class PlanTests(DatabaseTests):
 
     async def count_sequential_scans(self) -> dict[str, int]:
         """Return how often each big table was read from end to end."""
-        await self.store.pool.query("SELECT pg_stat_force_next_flush()")
-        await self.store.pool.query("SELECT 1")
+        await self.flush_statistics()
         rows = self.sql("SELECT relname, seq_scan FROM pg_stat_user_tables WHERE relname = ANY (%s)", (list(BIG),))
         return dict(rows)
 
@@ -224,8 +224,7 @@ class YoungDatabaseTests(DatabaseTests):
     needs_new_database = True
 
     async def count_scanned_messages(self) -> int:
-        await self.store.pool.query("SELECT pg_stat_force_next_flush()")
-        await self.store.pool.query("SELECT 1")
+        await self.flush_statistics()
         return int(self.sql("SELECT seq_tup_read FROM pg_stat_user_tables WHERE relname = 'messages'")[0][0])
 
     @long_test

@@ -55,8 +55,7 @@ class RowsReadTests(DatabaseTests):
         await self.store.messages.store_flags(self.inbox, [change], reader=reader)
 
     async def read_statistic(self, expression: str, table: str = "messages") -> int:
-        await self.store.pool.query("SELECT pg_stat_force_next_flush()")
-        await self.store.pool.query("SELECT 1")
+        await self.flush_statistics()
         return int(self.sql(f"SELECT {expression} FROM pg_stat_user_tables WHERE relname = %s", (table,))[0][0])  # noqa: S608
 
     async def read_changed_uids(self, since: ModSeq, reader: AccountId | None = None) -> list[int]:

@@ -391,6 +391,18 @@ class DatabaseTests(unittest.TestCase):
         self.addCleanup(lambda: Deferred.fromCoroutine(store.stop()))
         return store
 
+    def require_exact_statistics(self) -> None:
+        """Skip the running test if PostgreSQL cannot be made to report its statistics at once."""
+        if self.sql("SELECT to_regproc('pg_stat_force_next_flush') IS NULL")[0][0]:
+            raise unittest.SkipTest("exact statistics need PostgreSQL 15")
+
+    async def flush_statistics(self, *other_stores: PostgresStore) -> None:
+        """Bring the views `pg_stat_…` up to date. Each store must have only one connection."""
+        self.require_exact_statistics()
+        for store in (self.store, *other_stores):
+            await store.pool.query("SELECT pg_stat_force_next_flush()")
+            await store.pool.query("SELECT 1")
+
     def load_rows(self, statement: str, params: Any = None) -> None:
         """Run statements that insert many rows. Triggers and foreign keys are off: they would take longest."""
         self.sql(f"SET LOCAL session_replication_role = replica; {statement}", params)

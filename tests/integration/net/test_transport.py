@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from OpenSSL import SSL
+from twisted import version as twisted_version
 from twisted.internet.error import ConnectionAborted, ConnectionDone, ConnectionLost
 from twisted.internet.interfaces import IConsumer, IPushProducer, ITransport
 from twisted.trial.unittest import SynchronousTestCase
@@ -537,3 +538,8 @@ class LeanSecureTests(TlsContract, SynchronousTestCase):
 
 class StockSecureTests(TlsContract, SynchronousTestCase):
     lean = False
+
+    def test_transport_raises_type_error_if_anything_except_bytes_is_written(self) -> None:
+        if twisted_version.major < 26:
+            self.skipTest("Twisted 25 buffers text for TLS without checking its type")
+        super().test_transport_raises_type_error_if_anything_except_bytes_is_written()
