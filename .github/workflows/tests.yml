@@ -30,7 +30,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [bare --debian trixie, shipped --debian trixie, long --debian trixie, docs, image, upgrade]
+        stage: [bare --debian trixie, shipped --debian trixie, long --debian trixie, oldest --debian bookworm, docs, image, upgrade]
     steps:
       - uses: actions/checkout@v5
         with: {fetch-depth: 0, persist-credentials: false}

@@ -19,7 +19,7 @@ USUAL_STAGES: Final = ("check", "changed", "bare", "shipped", "long")
 
 def parse_options(arguments: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog=".ci/run", description=__doc__)
-    stages = (*USUAL_STAGES, *GUIDE_PACKAGES)
+    stages = (*USUAL_STAGES, "oldest", *GUIDE_PACKAGES)
     parser.add_argument("stage", nargs="?", choices=stages, help=f"by default {', '.join(USUAL_STAGES)}")
     parser.add_argument("part", nargs="?", type=parse_part, metavar="K/N", help="for `long`: one of N equal parts")
     parser.add_argument("--base", default="", metavar="COMMIT", help="for `changed`: where the change starts")
@@ -41,6 +41,7 @@ def main(arguments: list[str]) -> int:
             "bare": runner.run_bare,
             "shipped": runner.run_shipped,
             "long": partial(runner.run_long, "{}/{}".format(*options.part or (1, 1))),
+            "oldest": runner.run_oldest,
             **{name: partial(runner.run_guides, name) for name in GUIDE_PACKAGES},
         }
         try:

@@ -27,7 +27,7 @@ DEBIAN_TOOLS: Final = "debootstrap debian-archive-keyring systemd-container"
 LDAP_PACKAGES: Final = f"slapd {NEEDS['python-ldap'].debian_packages}"
 """A directory server, and what builds python-ldap."""
 GUIDE_PACKAGES: Final = {
-    "docs": f"{DEBIAN_TOOLS} {LDAP_PACKAGES} postfix postsrsd postgresql dovecot-imapd nginx caddy curl",
+    "docs": f"{DEBIAN_TOOLS} {LDAP_PACKAGES} postfix postsrsd postgresql dovecot-imapd nginx caddy curl jq",
     "upgrade": DEBIAN_TOOLS,
     "image": f"{DEBIAN_TOOLS} {ENGINE_PACKAGES}",
 }
@@ -104,6 +104,9 @@ class StageRunner:
 
     def run_long(self, part: str) -> None:
         self._run_as_shipped("test-long", f"--part={part}", self._passed_tests)
+
+    def run_oldest(self) -> None:
+        self._run_script(self._copy_minimal_debian("oldest"), "make test-oldest")
 
     def run_guides(self, name: str) -> None:
         install_on_host(GUIDE_PACKAGES[name])

@@ -69,6 +69,9 @@ class StageTests(unittest.SynchronousTestCase):
         self.assertEqual(re.findall(r"--except=(\S+)", others), re.findall(r"tests\.[\w.]+", own))
         self.assertIn("make test test-long", own)
 
+    def test_oldest_libraries_are_tested_on_a_debian_of_their_own(self) -> None:
+        self.assertEqual(self.list_steps("oldest")[-1], "oldest root make test-oldest")
+
     def test_commands_run_directly_and_leave_nothing_out_if_no_debian_can_be_made(self) -> None:
         self.assertEqual(self.list_steps("long", has_debian=False), ["host make test-long ARGS='--part=1/1 '"])
         self.assertIn("No minimal Debian can be made here: that needs root", self.output.getvalue())
@@ -81,7 +84,7 @@ class StageTests(unittest.SynchronousTestCase):
         usual, nightly = ([ci.parse_options(words.split()) for words in text.split(", ")] for text in lists)
         self.assertEqual({options.stage for options in usual}, set(ci.USUAL_STAGES))
         self.assertEqual([options.part for options in usual if options.part], [(1, 4), (2, 4), (3, 4), (4, 4)])
-        self.assertLessEqual(set(stages.GUIDE_PACKAGES), {options.stage for options in nightly})
+        self.assertLessEqual({"oldest", *stages.GUIDE_PACKAGES}, {options.stage for options in nightly})
 
 
 class SummaryTests(unittest.SynchronousTestCase):
