@@ -291,6 +291,26 @@ mistype_password() {
     PASSWORD=wrong in_mailbox bob@example.org INBOX '' || wait_for grep 'sign-in refused' /var/log/sora.log
 }
 
+# Bob is nearly full. The accounts beside him have room, no limit, or only shared mailboxes.
+fill_account() {
+    create_account carl@example.org
+    sora-admin quota set --email carl@example.org --storage none
+    sora-admin shared create --domain example.org --mailbox Sales
+    sora-admin quota set --email bob@example.org --storage 1mb
+    in_mailbox bob@example.org INBOX "imap.append('INBOX', None, None, b'Subject: Notes\n\n' + b'Hello\n' * 135_000)"
+}
+
+# No other server can be reached, so these messages stay in Postfix's queue.
+queue_spam() {
+    for _ in 1 2 3; do send_from_program; done
+    expect_mail_to_leave zoe@example.net
+    wait_for sh -c '[ "$(postqueue -j | jq -r .queue_name | uniq)" = deferred ]'
+}
+
+expect_only_good_mail_queued() {
+    [ "$(postqueue -j | jq -r .sender)" = ann@example.org ]
+}
+
 act_as_thief() {
     sora-admin credentials add bob@example.org --name tablet
     sora-admin forwards add bob@example.org thief@example.net

@@ -14,9 +14,11 @@ from urllib.request import ProxyHandler, Request, build_opener
 
 from sora.host.setup import filter_resolver, host, spam_filter
 from sora.host.setup.files import TextFile
+from tests.documentation.pages import list_blocks
 from tests.integration.clients.hard_good_mail import HARD_GOOD_MAIL
 from tests.support import blocklists
 from tests.support.blocklists import GOOD_CLIENT, LISTED_CLIENT, LISTED_DOMAIN, RELAYING_CLIENT, RELAYING_DOMAIN
+from tests.support.programs import CHECKOUT
 
 INTERNET, PUBLIC_RESOLVER = "127.0.0.53", "127.0.0.54"
 FORGER = "198.51.100.8"
@@ -78,19 +80,38 @@ def print_good_mail_verdicts() -> None:
     print(f"good mail: {failed} of {len(HARD_GOOD_MAIL)} fail DMARC; marked: {marked}")
 
 
-def print_verdict(label: str, client: str, domain: str) -> None:
+def make_report(label: str, name: str, domain: str) -> str:
     words = " ".join(f"the {label} report number {number} is ready for you" for number in range(9))
-    message = (
+    return (
         f"Received: from desk by mx.{domain} with ESMTPS; {formatdate()}\r\n"
         * 2
-        + f"From: Bob <bob@{domain}>\r\nTo: Ann <ann@example.org>\r\nSubject: Report\r\nDate: {formatdate()}\r\n"
+        + f"From: {name.title()} <{name}@{domain}>\r\nTo: Ann <ann@example.org>\r\n"
+        f"Subject: Report\r\nDate: {formatdate()}\r\n"
         f"Message-ID: <{uuid.uuid4()}@{domain}>\r\nMIME-Version: 1.0\r\nContent-Type: text/plain\r\n\r\n"
         f"{words} at https://{domain}/\r\n"
     )
+
+
+def print_verdict(label: str, client: str, domain: str) -> None:
     before = count_learnt_ham()
-    verdict = scan_message(label, message, client, domain, f"bob@{domain}")
+    verdict = scan_message(label, make_report(label, "bob", domain), client, domain, f"bob@{domain}")
     sign = "negative" if verdict["score"] < 0 else "positive"
     print(f"{label}: {verdict['action']}, {sign}{', learnt' if count_learnt_ham() != before else ''}")
+
+
+def write_accepted_sender() -> None:
+    """Install the guide's rule for one address, with an address of the domain that sends spam."""
+    path = "/etc/rspamd/local.d/multimap.conf"
+    blocks = list_blocks((CHECKOUT / "docs/operate/spam-and-dkim.md").read_text())
+    [rule] = [block.text for block in blocks if path in block.text]
+    TextFile(path=Path(path), text=rule.replace("example.net", LISTED_DOMAIN)).write_file()
+
+
+def print_accepted_sender_verdict() -> None:
+    label = "accepted sender"
+    message = make_report(label, "zoe", LISTED_DOMAIN)
+    verdict = scan_message(label, message, LISTED_CLIENT, LISTED_DOMAIN, f"bounces@{LISTED_DOMAIN}")
+    print(f"{label}: {verdict['action']}")
 
 
 def start_rspamd() -> "subprocess.Popen[bytes]":
@@ -104,6 +125,7 @@ def main() -> None:
         TextFile(path=Path(name), text=text).write_file()
     for file in spam_filter.make_files():
         file.write_file()
+    write_accepted_sender()
     filter_resolver.SETTINGS_FILE.write_text(filter_resolver._SETTINGS)
     subprocess.Popen(["redis-server", "--save", ""], stdout=subprocess.DEVNULL, cwd="/run")
     start_name_server("refusing", PUBLIC_RESOLVER)
@@ -126,6 +148,7 @@ def main() -> None:
     print_verdict("hidden sender", "172.18.0.1", "mild-example.com")
     print_verdict("genuine", GOOD_CLIENT, "strict-example.com")
     print_good_mail_verdicts()
+    print_accepted_sender_verdict()
     Path("/run/scan.lua").write_text(TIMED_OUT_SCAN)
     print(host.run_program("rspamadm", "lua", "--script", "/run/scan.lua").strip())
 
