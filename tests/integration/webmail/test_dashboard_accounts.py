@@ -5,6 +5,7 @@ import json
 from tests.integration.serving import ANNA, PASSWORD
 from tests.integration.webmail.admin_page_user import AdminPageTests, AdminPageUser, open_imap
 from tests.support.long import long_test
+from tests.support.waiting import wait_until
 
 CARL, DORA = "carl@example.org", "dora@example.org"
 TABLE = (
@@ -103,6 +104,26 @@ class AccountListTests(AdminPageTests):
         user.choose("#audit-kind", "")
         for _, _, sentence in OLD_RECORDS:
             user.see(sentence, "#audit")
+
+    def open_row_in_tab(self, user: AdminPageUser) -> None:
+        """The middle button opens an account in another tab, and this one keeps the list."""
+        browser = user.browser
+        box = browser.run("document.querySelector('#accounts .who').getBoundingClientRect().toJSON()")
+        link, before = browser.run("[document.querySelector('#accounts .opener').href, location.href]")
+        place = {"x": box["x"] + box["width"] / 2, "y": box["y"] + box["height"] / 2}
+        for kind in ("mousePressed", "mouseReleased"):
+            browser.ask("Input.dispatchMouseEvent", type=kind, button="middle", clickCount=1, **place)
+        wait_until(lambda: link in [one["url"] for one in browser.ask("Target.getTargets")["targetInfos"]], "a new tab")
+        self.assertEqual(browser.run("location.href"), before)
+
+    @long_test
+    async def test_middle_click_on_a_row_opens_the_account_in_another_tab(self) -> None:
+        def work(user: AdminPageUser) -> None:
+            user.manage("PUT", f"/administrators/{ANNA}", {"everything": True})
+            user.sign_in(ANNA)
+            self.open_row_in_tab(user)
+
+        await self.visit(work)
 
     @long_test
     async def test_administrator_imports_and_sorts_accounts_and_reads_the_trail(self) -> None:
