@@ -23,8 +23,8 @@ UNDESCRIBED_RULES = re.compile(
     "|use the `next_after` of an earlier answer"
     "|give at least one of `sender` and `to`"
     "|the file has no line of headings"
-    # The patterns of addresses know neither the length of a local part in octets, nor groups.
-    "|the local part is malformed|must not contain a \\+detail"
+    # The patterns of addresses know neither the octets of a local part, nor what `$` and `*` mean in a target.
+    "|the local part is malformed|must not contain a \\+detail|targets: invalid target"
     # In a query, a comma separates two flags.
     "|flags: must have 1 to"
 )
