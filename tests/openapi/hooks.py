@@ -24,7 +24,7 @@ UNDESCRIBED_RULES = re.compile(
     "|give at least one of `sender` and `to`"
     "|the file has no line of headings"
     # The patterns of addresses know neither the octets of a local part, nor what `$` and `*` mean in a target.
-    "|the local part is malformed|must not contain a \\+detail|targets: invalid target"
+    "|the local part is malformed|must not contain a \\+detail|targets: invalid"
     # In a query, a comma separates two flags.
     "|flags: must have 1 to"
 )
@@ -73,4 +73,6 @@ def filter_failure(context: Any, failure: Any, case: Any, response: Any) -> bool
     if failure.code == "ST202":
         return not UNDESCRIBED_RULES.search(response.text)
     # Older accounts can have domains that the DNS does not allow, so the parser accepts more than its pattern.
-    return not (failure.code == "ST201" and re.search(r"violates `(pattern|format)` at \S*domain", failure.message))
+    return not (
+        failure.code == "ST201" and re.search(r"violates `(pattern|format|anyOf)` at \S*domain", failure.message)
+    )
