@@ -163,14 +163,14 @@ class MigrateTests(unittest.TestCase):
 
     @long_test
     async def test_previous_release_is_shut_out_when_its_last_server_has_stopped(self) -> None:
-        feed = self.connect_server("/* schema 117 */")
-        # Release 1.2 has schema 117, and 1.3 has 119.
+        feed = self.connect_server("/* schema 119 */")
+        # Release 1.3 has schema 119, and 1.4 has 120.
         deltas = migrate.load_deltas()
-        await self.run_with(deltas[:119])
-        self.assertEqual(self.sql(migrate.READ_FORMAT_DELTA), [(117,)])
-        feed.execute("LISTEN /* schema 119 */ sora")
-        await self.run_with(deltas)
+        await self.run_with(deltas[:120])
         self.assertEqual(self.sql(migrate.READ_FORMAT_DELTA), [(119,)])
+        feed.execute("LISTEN /* schema 120 */ sora")
+        await self.run_with(deltas)
+        self.assertEqual(self.sql(migrate.READ_FORMAT_DELTA), [(120,)])
         feed.execute(database_feed._LISTEN)
         await self.run_with(deltas)
         self.assertEqual(self.sql(migrate.READ_FORMAT_DELTA), [(ALL[-1],)])

@@ -26,6 +26,9 @@ class AccessibilityTests(WebmailTests):
                 user.browser.press("j")
                 user.wait(f"document.title.includes('{subject} – Inbox') && {SPOKEN} === 'Bob: {subject}'")
                 user.wait("document.activeElement.matches('.scroller')")
+            # The answer with the texts also has the keywords, and would hide a new star for a moment.
+            user.browser.run(f"(async () => {{ window.pageState = (await {write_import('store.js')}).state; }})()")
+            user.wait("[...pageState.emails.values()].every((email) => email.bodyValues)")
             for words in ("Starred", "Star removed"):
                 user.browser.press("s")
                 user.wait(f"{SPOKEN} === '{words}'")
