@@ -158,7 +158,8 @@ class JourneyTests(WindowTests):
         user.click_element(write_query(".menu-button"))
         user.click("Accounts")
 
-    async def make_journey(self, engine: BrowserEngine) -> None:
+    async def check_journey(self, engine: BrowserEngine) -> None:
+        """Take all steps in one window. Each fails unless the page and the server show its result."""
         await self.visit(
             engine,
             *(self.read_new_mail, self.use_menu_and_dialog),
@@ -168,13 +169,13 @@ class JourneyTests(WindowTests):
         )
 
     async def test_daily_work_succeeds_in_webkit(self) -> None:
-        await self.make_journey(WEBKIT)
+        await self.check_journey(WEBKIT)
 
     async def test_daily_work_succeeds_in_webkit_with_the_focus_rule_of_safari(self) -> None:
-        await self.make_journey(WEBKIT_WITH_SAFARI_FOCUS)
+        await self.check_journey(WEBKIT_WITH_SAFARI_FOCUS)
 
     async def test_daily_work_succeeds_in_firefox(self) -> None:
-        await self.make_journey(FIREFOX)
+        await self.check_journey(FIREFOX)
 
     async def test_daily_work_succeeds_in_chromium(self) -> None:
-        await self.make_journey(CHROMIUM)
+        await self.check_journey(CHROMIUM)
