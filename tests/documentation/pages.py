@@ -3,10 +3,9 @@
 import re
 import textwrap
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
-
-import attrs
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 GUIDES: Final = tuple(sorted(page for folder in ("start", "operate") for page in (ROOT / "docs" / folder).glob("*.md")))
@@ -33,7 +32,7 @@ _VARIABLE_PARTS: Final = (
 )
 
 
-@attrs.frozen(kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class CodeBlock:
     """A fenced block of a page."""
 
@@ -67,9 +66,7 @@ def list_blocks(page: str) -> Iterator[CodeBlock]:
         is_followed = (
             matches and matches[0]["language"] == "text" and not page[match.end() : matches[0].start()].strip()
         )
-        yield (
-            attrs.evolve(block, output=_make_block(matches.pop(0))) if block.language == "sh" and is_followed else block
-        )
+        yield replace(block, output=_make_block(matches.pop(0))) if block.language == "sh" and is_followed else block
 
 
 def _make_block(match: re.Match[str]) -> CodeBlock:

@@ -3,6 +3,7 @@
 import io
 import os
 import re
+import subprocess
 import sys
 import tempfile
 from pathlib import Path
@@ -78,6 +79,11 @@ class StageTests(unittest.SynchronousTestCase):
 
     def test_named_debian_that_cannot_be_made_fails_the_run(self) -> None:
         self.assertEqual(self.list_steps("long", "--debian", "trixie", failing_text="", has_debian=False), [])
+
+    def test_runner_starts_without_any_installed_package(self) -> None:
+        command = [sys.executable, "-S", "-m", "tests.ci", "--help"]
+        result = subprocess.run(command, cwd=CHECKOUT, capture_output=True, text=True, check=False)
+        self.assertEqual((result.returncode, result.stderr), (0, ""))
 
     def test_workflow_calls_each_stage_and_each_part(self) -> None:
         lists = re.findall(r"stage: \[(.*)\]", (CHECKOUT / ".github/workflows/tests.yml").read_text())
