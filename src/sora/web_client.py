@@ -4,7 +4,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
 from functools import partial
-from typing import Any, Final, cast
+from typing import Any, Final, Self, cast
 
 import attrs
 from hyperlink import EncodedURL
@@ -26,6 +26,13 @@ _OVERHEAD_MAX: Final = 131_072
 
 class StaleConnection(ResponseNeverReceived):
     """A connection that had served an earlier request ended before the answer began."""
+
+
+class VerbatimUrl(EncodedURL):
+    """A URL that is encoded already. treq would encode it again, which fails if the host is an IPv6 address."""
+
+    def to_uri(self) -> Self:
+        return self
 
 
 @attrs.frozen

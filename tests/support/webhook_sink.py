@@ -3,6 +3,7 @@
 import contextlib
 import json
 import re
+import socket
 import socketserver
 import ssl
 import threading
@@ -28,7 +29,9 @@ class WebhookSink(socketserver.ThreadingTCPServer):
     request_queue_size = 64
 
     def __init__(self, host: str = "127.0.0.1", tls: ssl.SSLContext | None = None) -> None:
+        self.address_family = socket.AF_INET6 if ":" in host else socket.AF_INET
         super().__init__((host, 0), _SinkRequest)
+        host = f"[{host}]" if ":" in host else host
         if tls is not None:
             self.socket = tls.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
         self.url = f"{'http' if tls is None else 'https'}://{host}:{self.server_address[1]}/events"

@@ -24,7 +24,7 @@ from zope.interface import implementer
 
 from sora import aio
 from sora.storage.interfaces.webhooks import SECRET_PREFIX, WebhookEvent, WebhookReceiver
-from sora.web_client import LimitedWebClient, StaleConnection, WebAnswer
+from sora.web_client import LimitedWebClient, StaleConnection, VerbatimUrl, WebAnswer
 
 REQUESTS_AT_ONCE: Final = 4
 REQUEST_TIMEOUT: Final = 20.0
@@ -87,7 +87,9 @@ class WebhookClient:
         if parts.username is not None:
             credentials = unquote_to_bytes(f"{parts.username}:{parts.password or ''}")
             headers["Authorization"] = f"Basic {b64encode(credentials).decode()}"
-        url = parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl()
+        host = parts.netloc.rpartition("@")[2]
+        text = parts._replace(netloc=host).geturl()
+        url = VerbatimUrl.from_text(text) if host.startswith("[") else text
         send = partial(self._client.send_request, "POST", url, headers, data=body, allow_redirects=False)
         # The receiver may have closed each kept connection. Servers of HTTP/1.0 do so right after their answer.
         for _ in range(2 * REQUESTS_AT_ONCE):

@@ -23,6 +23,7 @@ from sora.relay import webhook_client
 from sora.relay.webhook_client import WebhookClient
 from sora.storage.interfaces.webhooks import WebhookEvent
 from sora.web_client import LimitedWebClient, WebAnswer
+from tests.support.needs import require
 from tests.support.programs import free_ports
 from tests.support.waiting import poll_until
 from tests.support.webhook_sink import WebhookSink
@@ -64,6 +65,12 @@ class WebhookClientTests(unittest.TestCase):
         [request] = self.sink.requests
         self.assertEqual(request.path, "/events/a%2Fb?sig=c%2B+d==&e")
         self.assertEqual(request.headers["authorization"], f"Basic {b64encode(b'ann:a@b').decode()}")
+
+    async def test_receiver_at_an_ipv6_address_gets_its_event(self) -> None:
+        require("IPv6")
+        sink = self.enterContext(WebhookSink("::1"))
+        self.assertIsNone(await self.post_event(sink.url))
+        self.assertEqual([request.headers["host"] for request in sink.requests], [f"[::1]:{sink.server_address[1]}"])
 
     async def test_redirect_is_a_failure_and_is_not_followed(self) -> None:
         self.answer_with(b"HTTP/1.1 303 See Other\r\nLocation: /other\r\nContent-Length: 0\r\n\r\n")

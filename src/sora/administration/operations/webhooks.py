@@ -79,6 +79,9 @@ def _check_url(url: str) -> str:
         is_valid = False
     if not is_valid:
         raise ValueError("must have a valid host, and a port from 1 to 65535 or none")
+    if "_" in (parts.hostname or ""):
+        # Twisted connects to no such host.
+        raise ValueError("must have no underscore in its host: give that host another name, or use its address")
     return url
 
 

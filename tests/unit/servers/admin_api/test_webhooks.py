@@ -58,11 +58,16 @@ class ReceiverTests(WebhookApiCase):
             "must begin with": ("ftp://hidden/", "hidden.example/x"),
             "percent-encoding": ("http://x/hidden one", "http://x/hidden\r\n", "http://ü/hidden", "http://x/#hidden"),
             "valid host": ("http:///hidden", "http://x:hidden/", "http://x:0/", "http://[hidden/", "http://a..b/"),
+            "no underscore": ("http://hidden_app:8025/",),
         }.items():
             for url in urls:
                 detail = self.refused(422, "POST", "/webhooks", {"name": "crm", "url": url})["detail"]
                 self.assertIn(reason, detail)
                 self.assertNotIn("hidden", detail)
+
+    def test_url_may_have_an_ipv6_address_and_underscores_outside_its_host(self) -> None:
+        for number, url in enumerate(("http://[::1]:8025/", "https://a_b:c_d@crm-1.example./e_f?g_h=1")):
+            self.assertTrue(self.add_webhook(f"crm{number}", url=url))
 
     def test_malformed_domain_and_alias_domain_are_refused(self) -> None:
         self.create_account()
