@@ -167,6 +167,21 @@ class ReadingTests(WebmailTests):
 
         await self.visit(visit)
 
+    async def test_webmail_shows_all_of_a_message_that_limits_the_height_of_its_page(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            text = "<style>html, body { height: 100%; max-height: 100% }</style>" + "<p>Line</p>" * 30
+            self.answers.deliver(make_message("Long", text, more=HTML))
+            user.sign_in()
+            user.open_message("Long")
+            user.wait(f"{FRAME}.body.innerText.includes('Line')")
+            end, height = user.browser.run(
+                f"[[...{FRAME}.querySelectorAll('p')].at(-1).getBoundingClientRect().bottom,"
+                " document.querySelector('iframe.mail').clientHeight]"
+            )
+            self.assertGreaterEqual(height, end)
+
+        await self.visit(visit)
+
     async def test_webmail_hides_a_junk_message_when_it_shows_a_conversation(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()
