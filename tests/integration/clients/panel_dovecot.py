@@ -77,6 +77,11 @@ _PARTS = {
         "mail_attribute {; dict fs {; fs posix {; prefix = %{home}/attributes/; }; }; }",
     ),
     "attributes by user": ("", ""),
+    "doveadm workers": ("doveadm_worker_count = 2", "doveadm_worker_count = 2"),
+    "settings by protocol": (
+        "protocol !indexer-worker {; mail_vsize_bg_after_count = 100; }",
+        "protocol !indexer-worker {; mail_vsize_bg_after_count = 100; mail_control_path = ~/control; }",
+    ),
     "names in UTF-8": ("mail_location = DRIVER:~/mail:UTF-8", "mailbox_list_utf8 = yes"),
 }
 """Settings for 2.3 and for 2.4. A semicolon stands for a line end."""

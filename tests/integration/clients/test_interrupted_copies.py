@@ -227,6 +227,39 @@ class InterruptedCopyTests(SynchronousTestCase):
         self.lab.admin(*self.command)
         self.assert_both_have_the_same_mail()
 
+    def test_mbox_whose_name_looks_like_an_option_is_copied(self) -> None:
+        self.random = random.Random(0)  # noqa: S311
+        self.start_servers("mbox", [])
+        with self.old.sign_in(self.ann) as client:
+            client.run("CREATE -old")
+            for _ in range(2):
+                client.run("APPEND -old", b"Subject: 1\r\n\r\ntext\r\n")
+        (log := self.old.folder / "mail" / self.ann / "mail/procmail.log").write_text("This file is no mbox.\n" * 9)
+        shutil.chown(log, "mail", "mail")
+        self.lab.admin(*self.command)
+        self.assert_both_have_the_same_mail()
+
+    def check_round_trip(self, part: str) -> None:
+        self.random = random.Random(0)  # noqa: S311
+        self.start_servers("maildir", ["dict quota", "global key", "attributes in a file", part])
+        with self.old.sign_in(self.ann) as client:
+            self.change_mail(client, 3)
+        before = self.describe_dovecot()
+        self.lab.admin(*self.command, "--switch-to=")
+        self.assert_same(before, self.describe_dovecot())
+        with self.sign_in_here() as client:
+            self.change_mail(client, 3)
+        self.lab.admin(*self.command, "--back", "--switch-to=")
+        self.assert_both_have_the_same_mail()
+        files = [*self.old.folder.glob("mail/**/cur/*"), *self.old.folder.glob("mail/**/new/*")]
+        self.assertEqual({file.read_bytes()[:7] for file in files}, {b"CRYPTED"})
+
+    def test_dovecot_with_doveadm_workers_stays_the_same_and_gets_encrypted_mail_back(self) -> None:
+        self.check_round_trip("doveadm workers")
+
+    def test_dovecot_with_settings_by_protocol_stays_the_same_and_gets_encrypted_mail_back(self) -> None:
+        self.check_round_trip("settings by protocol")
+
     def test_move_back_uses_the_folders_that_dovecot_spells_in_utf8(self) -> None:
         self.random = random.Random(0)  # noqa: S311
         self.start_servers("maildir", ["names in UTF-8"])

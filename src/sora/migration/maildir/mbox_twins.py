@@ -51,7 +51,7 @@ def _hash_texts(
         part = uids[start : start + _TEXTS_PER_CALL]
         # Without the name, Dovecot would open all mailboxes. Without the GUID, a `*` in the name would match others.
         query = ["mailbox", name, "mailbox-guid", mailbox, "uid", ",".join(part)]
-        answer = run_doveadm(["-f", "pager", "fetch", "-u", user, "mailbox-guid text uid", *query])
+        answer = run_doveadm(["-f", "pager", "fetch", "-u", user, "--", "mailbox-guid text uid", *query])
         # No sender knows the GUID of the mailbox, so it can separate the texts.
         for record in answer.split(f"mailbox-guid: {mailbox}\ntext:")[1:]:
             text, _, uid = record.rpartition("uid: ")

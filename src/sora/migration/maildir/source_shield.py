@@ -33,9 +33,24 @@ from sora.migration.maildir.writing import write_file
 from sora.migration.safe_files import CONTROL_FILE_MAX, PathUnreadable
 from sora.storage.disk.root_access import FileOwner, act_as, read_file_safely
 
+NO_WORKER_OPTIONS: Final = ("-o", "doveadm_worker_count=0")
+"""Keeps `doveadm` from passing its command to a server process, which would get none of the other options."""
 _ATTRIBUTES_FILE: Final = "attributes"
 _QUOTA_ROOT: Final = re.compile(r"quota\d*")
 _NAMESPACE_PATH: Final = re.compile(r"namespace/([^/]+)/(mail_(?:inbox_|index_|index_private_|cache_|control_)?path)")
+
+
+def format_copy_location(copy: str, user_fields: Mapping[str, str]) -> list[str]:
+    """Return the last arguments of `doveadm backup`, which name a staged copy.
+
+    Dovecot 2.4 ignores the path in `maildir:PATH` if a `protocol` section that applies to `doveadm` has any setting of
+    the storage. It then takes `~/Maildir`, or the paths of that section. Options for the driver outrank both.
+    """
+    if "mail_path" not in user_fields:
+        return [f"maildir:{copy}"]
+    paths = [f"mail_path={copy}", "mail_inbox_path=."]
+    paths += [f"mail_{kind}_path=" for kind in ("index", "index_private", "cache", "control")]
+    return [*(word for path in paths for word in ("-p", f"maildir/{path}")), f"maildir:{copy}"]
 
 
 @attrs.frozen(kw_only=True)
@@ -68,7 +83,7 @@ class SourceShield:
                 write_file(_ATTRIBUTES_FILE, attributes, within=descriptor)
             file = None if attributes is None else f"{folder}/{_ATTRIBUTES_FILE}"
             overrides = self._list_newer_overrides(file) if self._is_newer else self._list_older_overrides(file, folder)
-            yield [word for setting in overrides for word in ("-o", setting)]
+            yield [*NO_WORKER_OPTIONS, *(word for setting in overrides for word in ("-o", setting))]
 
     def _refuse_shared_paths(self) -> None:
         """Dovecot 2.4 gives the copy other paths, except for those that a namespace sets."""
