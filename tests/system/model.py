@@ -71,6 +71,11 @@ class Person:
     def can_sign_in(self) -> bool:
         return self.password is not None and not self.is_suspended and not self.is_deleted
 
+    @property
+    def is_sole_recipient(self) -> bool:
+        """Whether its mail is stored and goes nowhere else. A list whose last member has left has no targets either."""
+        return not self.is_list and not self.targets
+
     def list_copies(self) -> list[MailCopy]:
         contents = self.mail.list_contents()
         return sorted((name, number, tuple(sorted(flags))) for name in contents for _, number, flags in contents[name])

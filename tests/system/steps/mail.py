@@ -70,7 +70,7 @@ def deliver_to_unused_address(world: World) -> None:
 @step(2)
 def deliver_several(world: World) -> None:
     """Letters that arrive together share a pack. One of them is repeated by a sender that has missed the answer."""
-    people = [world.pick_person(lambda one: not one.targets) for _ in range(5)]
+    people = [world.pick_person(lambda one: one.is_sole_recipient) for _ in range(5)]
     numbers = [deliver(world, person.address) for person in people]
     world.send_letter(people[0].address, number := world.make_letter())
     expect(world.send_letter(people[0].address, number)[0] == "2", f"mail is refused: a retry after {numbers}")
@@ -79,8 +79,8 @@ def deliver_several(world: World) -> None:
 
 @step(1.5)
 def deliver_one_letter_to_two(world: World) -> None:
-    first, number = world.pick_person(lambda one: not one.targets), world.make_letter()
-    for person in (first, world.pick_person(lambda one: not one.targets and one is not first)):
+    first, number = world.pick_person(lambda one: one.is_sole_recipient), world.make_letter()
+    for person in (first, world.pick_person(lambda one: one.is_sole_recipient and one is not first)):
         expect(world.send_letter(person.address, number)[0] == "2", f"mail is refused: {person.address}")
         world.model.deliver(person.address, number)
 

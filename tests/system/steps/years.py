@@ -223,7 +223,7 @@ def _meet_segment(world: World, cell: str, moment: str) -> Iterator[None]:
 @step(0.5, is_drastic=True)
 def restart_node(world: World) -> None:
     """A node stops or is killed, perhaps while it stores a letter, whose sender then tries again."""
-    person, number = world.pick_person(lambda one: not one.targets), world.make_letter()
+    person, number = world.pick_person(lambda one: one.is_sole_recipient), world.make_letter()
     kills, delay = world.chance(60), world.pick(range(20)) / 1_000
 
     def interrupt() -> None:
@@ -264,7 +264,7 @@ def refuse_one_object(world: World) -> None:
     world.record(f"the bucket of {cell} answers GET {refused} with 503")
     with refuse_requests(world, cell, lambda method, path: method == "GET" and path.endswith(refused)):
         for person in world.model.list_present():
-            if person.cell == cell and not person.targets:
+            if person.cell == cell and person.is_sole_recipient:
                 deliver(world, person.address)
         wait_for_uploads(world, cell)
         problem = "one object stops the work for other accounts"
@@ -278,7 +278,7 @@ def refuse_one_object(world: World) -> None:
 @step(0.4, needs_bucket=True)
 def refuse_uploads(world: World) -> None:
     """The store takes no objects for a moment. What was acknowledged meanwhile is kept."""
-    person, number = world.pick_person(lambda one: not one.targets), world.make_letter()
+    person, number = world.pick_person(lambda one: one.is_sole_recipient), world.make_letter()
     world.record(f"the bucket of {person.cell} answers PUT with 503, while letter {number} is sent")
     with refuse_requests(world, person.cell, lambda method, _: method == "PUT"):
         door = world.installation.find_door("lmtp")
