@@ -311,7 +311,9 @@ expect_only_good_mail_queued() {
     [ "$(postqueue -j | jq -r .sender)" = ann@example.org ]
 }
 
+# The server records the use of a password some time later.
 act_as_thief() {
+    wait_for sh -c 'sora-admin credentials list bob@example.org | grep "(main) *used [0-9]"'
     sora-admin credentials add bob@example.org --name tablet
     sora-admin forwards add bob@example.org thief@example.net
 }
