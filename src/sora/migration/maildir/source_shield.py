@@ -40,13 +40,18 @@ _QUOTA_ROOT: Final = re.compile(r"quota\d*")
 _NAMESPACE_PATH: Final = re.compile(r"namespace/([^/]+)/(mail_(?:inbox_|index_|index_private_|cache_|control_)?path)")
 
 
+def is_newer_dovecot(user_fields: Mapping[str, str]) -> bool:
+    """Return whether an answer of the user database is from Dovecot 2.4 or later."""
+    return "mail_path" in user_fields
+
+
 def format_copy_location(copy: str, user_fields: Mapping[str, str]) -> list[str]:
     """Return the last arguments of `doveadm backup`, which name a staged copy.
 
     Dovecot 2.4 ignores the path in `maildir:PATH` if a `protocol` section that applies to `doveadm` has any setting of
     the storage. It then takes `~/Maildir`, or the paths of that section. Options for the driver outrank both.
     """
-    if "mail_path" not in user_fields:
+    if not is_newer_dovecot(user_fields):
         return [f"maildir:{copy}"]
     paths = [f"mail_path={copy}", "mail_inbox_path=."]
     paths += [f"mail_{kind}_path=" for kind in ("index", "index_private", "cache", "control")]
@@ -67,8 +72,7 @@ class SourceShield:
 
     @property
     def _is_newer(self) -> bool:
-        """Whether Dovecot has version 2.4 or later."""
-        return "mail_path" in self.user_fields
+        return is_newer_dovecot(self.user_fields)
 
     @contextmanager
     def divert_writes(self, copy: str) -> Iterator[list[str]]:
