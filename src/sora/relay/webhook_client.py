@@ -11,7 +11,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Sequence
 from datetime import UTC
 from functools import lru_cache, partial
-from typing import Any, Final
+from typing import Any, Final, cast
 from urllib.parse import unquote_to_bytes, urlsplit
 
 from OpenSSL import SSL
@@ -23,6 +23,7 @@ from twisted.web.iweb import IPolicyForHTTPS
 from zope.interface import implementer
 
 from sora import aio
+from sora.relay.name_lookups import ReactorWithOwnLookups
 from sora.storage.interfaces.webhooks import SECRET_PREFIX, WebhookEvent, WebhookReceiver
 from sora.web_client import LimitedWebClient, StaleConnection, VerbatimUrl, WebAnswer
 
@@ -56,7 +57,7 @@ class WebhookClient:
     def __init__(self, reactor: aio.Reactor) -> None:
         self._reactor = reactor
         self._client = LimitedWebClient(
-            reactor,
+            cast(aio.Reactor, ReactorWithOwnLookups(reactor)),
             body_max=_ANSWER_MAX,
             persistent=True,
             idle_connections_max=REQUESTS_AT_ONCE,

@@ -1,7 +1,9 @@
 """Requests to real receivers of webhooks, which answer in good and bad ways."""
 
 import os
+import socket
 import ssl
+import threading
 from base64 import b64encode
 from datetime import UTC, datetime
 from pathlib import Path
@@ -13,6 +15,7 @@ from standardwebhooks import Webhook, WebhookVerificationError
 from twisted.internet import reactor
 from twisted.internet.defer import CancelledError
 from twisted.internet.error import ConnectionDone
+from twisted.internet.threads import deferToThread
 from twisted.python.failure import Failure
 from twisted.trial import unittest
 from twisted.web.client import RequestTransmissionFailed
@@ -20,7 +23,7 @@ from twisted.web.client import RequestTransmissionFailed
 from sora import aio
 from sora.net.tls import _make_self_signed
 from sora.relay import webhook_client
-from sora.relay.webhook_client import WebhookClient
+from sora.relay.webhook_client import REQUESTS_AT_ONCE, WebhookClient
 from sora.storage.interfaces.webhooks import WebhookEvent
 from sora.web_client import LimitedWebClient, WebAnswer
 from tests.support.needs import require
@@ -97,6 +100,28 @@ class WebhookClientTests(unittest.TestCase):
         self.patch(webhook_client, "REQUEST_TIMEOUT", 0.05)
         self.answer_with(b"")
         self.assertEqual(await self.post_event(), "no complete answer in 0.05 seconds")
+
+    async def test_silent_name_server_holds_up_neither_another_receiver_nor_other_threads(self) -> None:
+        look_up, answers, asked = socket._socket.getaddrinfo, threading.Event(), []
+
+        def look_up_slowly(host: str, *arguments: Any) -> Any:
+            if host != "silent.invalid":
+                return look_up(host, *arguments)
+            asked.append(host)
+            answers.wait()
+            raise socket.gaierror
+
+        self.patch(socket._socket, "getaddrinfo", look_up_slowly)
+        receiver = SimpleNamespace(url="http://silent.invalid/", secrets=SECRETS[:1])
+        clients = [WebhookClient(reactor) for _ in range(5)] * REQUESTS_AT_ONCE
+        requests = [aio.start(client.post_event(receiver, EVENT)) for client in clients]
+        try:
+            await poll_until(lambda: len(asked) == len(requests))
+            self.assertIsNone(await self.post_event())
+            self.assertEqual(await deferToThread(len, asked), len(requests))
+        finally:
+            answers.set()
+        self.assertEqual(set(await aio.gather(requests)), {"the host name has no address"})
 
     async def test_cancelled_request_is_no_failure_of_the_receiver(self) -> None:
         self.answer_with(b"")
