@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 from urllib.parse import urlsplit
 
 import attrs
+import idna
 
 from sora.administration.caller import AdministrationCaller
 from sora.administration.operations.masters import KEY_NAME
@@ -79,9 +80,15 @@ def _check_url(url: str) -> str:
         is_valid = False
     if not is_valid:
         raise ValueError("must have a valid host, and a port from 1 to 65535 or none")
-    if "_" in (parts.hostname or ""):
-        # Twisted connects to no such host.
-        raise ValueError("must have no underscore in its host: give that host another name, or use its address")
+    if ":" not in (host := parts.hostname or ""):
+        try:
+            # Twisted connects only to names that IDNA allows.
+            idna.encode(host)
+        except UnicodeError:
+            raise ValueError(
+                "must have a host that IDNA allows, with no underscore and no misplaced hyphen: "
+                "give that host another name, or use its address"
+            ) from None
     return url
 
 

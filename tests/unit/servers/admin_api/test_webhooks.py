@@ -58,7 +58,7 @@ class ReceiverTests(WebhookApiCase):
             "must begin with": ("ftp://hidden/", "hidden.example/x"),
             "percent-encoding": ("http://x/hidden one", "http://x/hidden\r\n", "http://ü/hidden", "http://x/#hidden"),
             "valid host": ("http:///hidden", "http://x:hidden/", "http://x:0/", "http://[hidden/", "http://a..b/"),
-            "no underscore": ("http://hidden_app:8025/",),
+            "no underscore": ("http://hidden_app/", "http://-hidden/", "http://hidden-/", "http://ab--hidden/"),
         }.items():
             for url in urls:
                 detail = self.refused(422, "POST", "/webhooks", {"name": "crm", "url": url})["detail"]
@@ -68,6 +68,15 @@ class ReceiverTests(WebhookApiCase):
     def test_url_may_have_an_ipv6_address_and_underscores_outside_its_host(self) -> None:
         for number, url in enumerate(("http://[::1]:8025/", "https://a_b:c_d@crm-1.example./e_f?g_h=1")):
             self.assertTrue(self.add_webhook(f"crm{number}", url=url))
+
+    def test_host_may_have_capitals_punycode_and_double_hyphens(self) -> None:
+        for number, host in enumerate(("CRM.Example", "xn--bcher-kva.example", "draft--crm.example", "10.0.0.1", "7")):
+            self.assertTrue(self.add_webhook(f"crm{number}", url=f"https://{host}/"))
+
+    def test_wrong_name_is_refused_with_the_rule_for_receivers(self) -> None:
+        detail = self.refused(422, "POST", "/webhooks", {"name": "my crm", "url": URL})["detail"]
+        self.assertIn("begin with a letter or a digit", detail)
+        self.assertNotIn("master", detail)
 
     def test_malformed_domain_and_alias_domain_are_refused(self) -> None:
         self.create_account()
