@@ -12,7 +12,7 @@ from treq.client import HTTPClient
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.protocol import Protocol, connectionDone
 from twisted.python.failure import Failure
-from twisted.web._newclient import HTTP11ClientProtocol
+from twisted.web._newclient import HTTP11ClientProtocol, HTTPClientParser
 from twisted.web.client import Agent, HTTPConnectionPool, ResponseDone, ResponseNeverReceived, _HTTP11ClientFactory
 from twisted.web.http import PotentialDataLoss
 from twisted.web.http_headers import Headers
@@ -22,6 +22,8 @@ from sora.aio import Reactor
 
 _OVERHEAD_MAX: Final = 131_072
 """Octets of an answer that are not its body: status lines, header, sizes of chunks."""
+_HEAD_LINES_MAX: Final = 250
+"""Lines before the body, with those of interim answers. Each blocks the reactor, and Twisted logs each such answer."""
 
 
 class StaleConnection(ResponseNeverReceived):
@@ -88,15 +90,27 @@ class _LimitedClientProtocol(HTTP11ClientProtocol):
         super().__init__(self._keep_if_reusable)  # type: ignore[no-untyped-call]
         self._body_max = body_max
         self._keep = keep
-        self._octets_allowed = 0
+        self._octets_allowed = self._lines_allowed = 0
         self._has_served = self._has_sent_body = False
 
     def request(self, request: Any) -> "Deferred[Any]":
         self._octets_allowed, self._has_sent_body = _OVERHEAD_MAX, request.bodyProducer is not None
+        self._lines_allowed = _HEAD_LINES_MAX
         answered = super().request(request)
+        if self._parser is not None:
+            self._parser.lineReceived = self._receive_head_line  # type: ignore[method-assign]
         if self._transportProxy is not None:
             self._transportProxy.stopProducing = self.transport.abortConnection  # type: ignore[method-assign]
         return answered.addCallbacks(self._allow_body, self._mark_stale)
+
+    def _receive_head_line(self, line: bytes) -> bool:
+        """Pass a line to the parser, and return whether that must stop reading."""
+        self._lines_allowed -= 1
+        if self._lines_allowed < 0:
+            self.transport.abortConnection()
+            return True
+        HTTPClientParser.lineReceived(self._parser, line)  # type: ignore[no-untyped-call, arg-type]
+        return False
 
     def _allow_body(self, response: Any) -> Any:
         self._octets_allowed += self._body_max

@@ -14,9 +14,10 @@ from twisted.web.client import ResponseFailed
 
 from sora.aio import start
 from sora.web_client import LimitedWebClient, WebAnswer, parse_retry_after
-from tests.support.long import long_test
 
 OK = b"HTTP/1.1 200 OK\r\n"
+CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
+EMPTY_BODY = b"Content-Length: 0\r\n\r\n"
 
 
 class WebClientTests(TestCase):
@@ -58,11 +59,20 @@ class WebClientTests(TestCase):
         self.assertEqual((answer.body, answer.is_cut), (b"x" * 1_000, True))
 
     async def test_http_client_disconnects_if_the_response_header_never_ends(self) -> None:
-        await self.assertFailure(self.ask(OK + b"X-Field: value\r\n" * 50_000), ResponseFailed)
+        await self.assertFailure(self.ask(OK + b"X-Field: %b\r\n" % (b"x" * 10_000) * 80), ResponseFailed)
 
-    @long_test
+    async def test_http_client_refuses_a_thousand_header_fields(self) -> None:
+        await self.assertFailure(self.ask(OK + b"a:\r\n" * 1_000 + EMPTY_BODY), ResponseFailed)
+
+    async def test_http_client_refuses_a_thousand_interim_responses(self) -> None:
+        await self.assertFailure(self.ask(CONTINUE * 1_000 + OK + EMPTY_BODY), ResponseFailed)
+
+    async def test_http_client_reads_some_interim_responses_a_hundred_fields_and_a_body_of_many_lines(self) -> None:
+        head = CONTINUE * 20 + OK + b"X-Field: value\r\n" * 100 + b"Content-Length: 1000\r\n\r\n"
+        self.assertEqual((await self.ask(head + b"\n" * 1_000)).body, b"\n" * 1_000)
+
     async def test_http_client_disconnects_after_endless_100_continue_responses(self) -> None:
-        await self.assertFailure(self.ask(b"HTTP/1.1 100 Continue\r\n\r\n" * 20_000), ResponseFailed)
+        await self.assertFailure(self.ask(CONTINUE * 20_000), ResponseFailed)
 
     async def test_cancelling_a_slow_http_request_closes_its_connection(self) -> None:
         asked = self.ask(OK + b"Content-Length: 9\r\n\r\nx")

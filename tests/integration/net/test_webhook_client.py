@@ -96,6 +96,10 @@ class WebhookClientTests(unittest.TestCase):
         self.sink.write_answer = answer_endlessly
         self.assertIsNone(await self.post_event())
 
+    async def test_limit_of_header_lines_begins_anew_with_each_answer_of_a_kept_connection(self) -> None:
+        self.answer_with(b"HTTP/1.1 204 No Content\r\n" + b"X-Field: value\r\n" * 100 + b"\r\n")
+        self.assertEqual([await self.post_event() for _ in range(5)], [None] * 5)
+
     async def test_silent_receiver_is_given_up(self) -> None:
         self.patch(webhook_client, "REQUEST_TIMEOUT", 0.05)
         self.answer_with(b"")
