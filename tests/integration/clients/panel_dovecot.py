@@ -82,6 +82,11 @@ _PARTS = {
         "protocol !indexer-worker {; mail_vsize_bg_after_count = 100; }",
         "protocol !indexer-worker {; mail_vsize_bg_after_count = 100; mail_control_path = ~/control; }",
     ),
+    "settings for doveadm": (
+        "protocol doveadm {; doveadm_worker_count = 2; }",
+        "protocol doveadm {; doveadm_worker_count = 2; crypt_write_algorithm = aes-256-gcm-sha256; }",
+    ),
+    "paths by namespace": ("", "namespace inbox {; maildir {; mail_control_path = ~/control; }; }"),
     "names in UTF-8": ("mail_location = DRIVER:~/mail:UTF-8", "mailbox_list_utf8 = yes"),
 }
 """Settings for 2.3 and for 2.4. A semicolon stands for a line end."""

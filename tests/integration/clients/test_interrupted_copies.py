@@ -260,6 +260,12 @@ class InterruptedCopyTests(SynchronousTestCase):
     def test_dovecot_with_settings_by_protocol_stays_the_same_and_gets_encrypted_mail_back(self) -> None:
         self.check_round_trip("settings by protocol")
 
+    def test_dovecot_with_settings_for_doveadm_stays_the_same_and_gets_encrypted_mail_back(self) -> None:
+        self.check_round_trip("settings for doveadm")
+
+    def test_dovecot_with_paths_by_namespace_stays_the_same_and_gets_encrypted_mail_back(self) -> None:
+        self.check_round_trip("paths by namespace")
+
     def test_move_back_uses_the_folders_that_dovecot_spells_in_utf8(self) -> None:
         self.random = random.Random(0)  # noqa: S311
         self.start_servers("maildir", ["names in UTF-8"])

@@ -12,15 +12,18 @@ directory:
 | quota in a dictionary | charge the copy to the user                         | no such quota                   |
 | list of who shares    | rebuild the list from the unfinished copy           | an empty list, or none          |
 | `lazy_expunge`        | retain the mail that it deletes from the copy       | no retention                    |
+| `welcome` script      | greet the user when it creates the staged INBOX     | no script                       |
 
-Options of `doveadm` do this. They outrank the user database, and a kill leaves nothing to undo. They are also passed
-for plugins that seem to be absent, because the user database can load further ones. A set-up in which the copy would
-share a directory with the original is refused.
+Options of `doveadm` do this, so a kill leaves nothing to undo. They are also passed for plugins that seem to be
+absent, because the user database can load further ones.
+
+**Each option must outrank the user database and every section of the configuration.** `format_overrides` writes them
+all. A set-up in which it cannot achieve that is refused.
 """
 
 import os
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
@@ -33,11 +36,17 @@ from sora.migration.maildir.writing import write_file
 from sora.migration.safe_files import CONTROL_FILE_MAX, PathUnreadable
 from sora.storage.disk.root_access import FileOwner, act_as, read_file_safely
 
-NO_WORKER_OPTIONS: Final = ("-o", "doveadm_worker_count=0")
+NO_WORKERS: Final = "doveadm_worker_count=0"
 """Keeps `doveadm` from passing its command to a server process, which would get none of the other options."""
 _ATTRIBUTES_FILE: Final = "attributes"
 _QUOTA_ROOT: Final = re.compile(r"quota\d*")
-_NAMESPACE_PATH: Final = re.compile(r"namespace/([^/]+)/(mail_(?:inbox_|index_|index_private_|cache_|control_)?path)")
+_COPY_STORAGE: Final = (
+    "mail_driver=maildir",
+    "mail_inbox_path=.",
+    "mailbox_list_index_prefix=dovecot.list.index",
+    *(f"mail_{kind}_path=" for kind in ("index", "index_private", "cache", "control", "volatile", "alt")),
+)
+"""The settings of Dovecot 2.4 that keep all files of a copy below its `mail_path`."""
 
 
 def is_newer_dovecot(user_fields: Mapping[str, str]) -> bool:
@@ -45,17 +54,35 @@ def is_newer_dovecot(user_fields: Mapping[str, str]) -> bool:
     return "mail_path" in user_fields
 
 
+def format_overrides(settings: Iterable[str], user_fields: Mapping[str, str], option: str = "-o") -> list[str]:
+    """Return options of `doveadm` that enforce settings of the form `KEY=VALUE`.
+
+    In Dovecot 2.4, a section such as `protocol` or `namespace` outranks a plain key, which therefore gets `*/`.
+    A key with a section cannot have that: `*/mail_attribute/dict` has no effect, and an empty `mail_attribute/*/dict`
+    also empties the dictionaries of other plugins. Only `protocol doveadm` outranks such a key.
+    """
+    if is_newer_dovecot(user_fields):
+        settings = [setting if "/" in setting.partition("=")[0] else f"*/{setting}" for setting in settings]
+    return [word for setting in settings for word in (option, setting)]
+
+
+def refuse_outranking_sections(list_parents: Callable[[str], Iterable[str]]) -> None:
+    """Raise `PathUnreadable` if no option can replace a dictionary. `list_parents` names the sections around a kind."""
+    for kind in ("mail_attribute", "acl_sharing_map"):
+        if "doveadm" in list_parents(kind):
+            raise PathUnreadable(
+                f"nothing is copied, because the copy would share the {kind} of `protocol doveadm`: "
+                "set that outside the section, or use `sora-admin pull`"
+            )
+
+
 def format_copy_location(copy: str, user_fields: Mapping[str, str]) -> list[str]:
     """Return the last arguments of `doveadm backup`, which name a staged copy.
 
-    Dovecot 2.4 ignores the path in `maildir:PATH` if a `protocol` section that applies to `doveadm` has any setting of
-    the storage. It then takes `~/Maildir`, or the paths of that section. Options for the driver outrank both.
+    In Dovecot 2.4, sections also outrank `maildir:PATH`. The option `-p` applies to the copy only.
     """
-    if not is_newer_dovecot(user_fields):
-        return [f"maildir:{copy}"]
-    paths = [f"mail_path={copy}", "mail_inbox_path=."]
-    paths += [f"mail_{kind}_path=" for kind in ("index", "index_private", "cache", "control")]
-    return [*(word for path in paths for word in ("-p", f"maildir/{path}")), f"maildir:{copy}"]
+    storage = (f"mail_path={copy}", *_COPY_STORAGE) if is_newer_dovecot(user_fields) else ()
+    return [*format_overrides(storage, user_fields, "-p"), f"maildir:{copy}"]
 
 
 @attrs.frozen(kw_only=True)
@@ -80,28 +107,13 @@ class SourceShield:
 
         Each call needs new ones, because it may delete keys from its copy of the attributes.
         """
-        self._refuse_shared_paths()
         attributes = self._read_attributes()
         with open_private_folder(copy, self.mail_user) as (folder, descriptor):
             if attributes is not None:
                 write_file(_ATTRIBUTES_FILE, attributes, within=descriptor)
             file = None if attributes is None else f"{folder}/{_ATTRIBUTES_FILE}"
             overrides = self._list_newer_overrides(file) if self._is_newer else self._list_older_overrides(file, folder)
-            yield [*NO_WORKER_OPTIONS, *(word for setting in overrides for word in ("-o", setting))]
-
-    def _refuse_shared_paths(self) -> None:
-        """Dovecot 2.4 gives the copy other paths, except for those that a namespace sets."""
-        settings = {**self.settings, **self.user_fields}
-        for key, value in settings.items():
-            if value and (match := _NAMESPACE_PATH.fullmatch(key)):
-                section = f"namespace/{match[1]}"
-                is_main = settings.get(f"{section}/inbox") == "yes" or not settings.get(f"{section}/prefix")
-                # dsync leaves out further namespaces with their own mail.
-                if is_main or not settings.get(f"{section}/mail_path"):
-                    raise PathUnreadable(
-                        f"nothing is copied, because the copy would share the {match[2]} of `namespace {match[1]}`: "
-                        "set that outside the namespace, or use `sora-admin pull`"
-                    )
+            yield format_overrides([NO_WORKERS, *overrides], self.user_fields)
 
     def _list_older_overrides(self, attributes: str | None, folder: str) -> Iterator[str]:
         yield f"mail_attribute_dict=file:{attributes}" if attributes else "mail_attribute_dict="
@@ -131,6 +143,7 @@ class SourceShield:
             yield "mail_attribute/dict="
         yield "acl_sharing_map/dict="
         yield "lazy_expunge_mailbox="
+        yield "welcome/execute="
 
     def _read_attributes(self) -> bytes | None:
         """Return the content of the attributes' file; None if dsync gets no attributes."""

@@ -84,12 +84,17 @@ class SourceShieldTests(SynchronousTestCase):
         ):
             self.assertRaisesRegex(PathUnreadable, "attributes cannot be found", self.list_options, shield)
 
-    def test_copy_that_would_share_a_path_of_the_main_namespace_is_refused(self) -> None:
-        others = {f"namespace/old/{key}": "old" for key in ("prefix", "mail_path", "mail_index_path")}
-        self.assertIn("mail_attribute/dict=", self.list_options(self.make_shield(others, mail_path="mail")))
-        for key in ("mail_path", "mail_control_path"):
-            shield = self.make_shield({"namespace/a/inbox": "yes", f"namespace/a/{key}": "x"}, mail_path="mail")
-            self.assertRaisesRegex(PathUnreadable, f"share the {key} of `namespace a`", self.list_options, shield)
+    def test_plain_keys_for_dovecot_2_4_get_the_prefix_that_outranks_sections(self) -> None:
+        self.assertEqual(
+            self.list_options(self.make_shield({}, mail_path="mail"))[1::2],
+            [
+                "*/doveadm_worker_count=0",
+                "mail_attribute/dict=",
+                "acl_sharing_map/dict=",
+                "*/lazy_expunge_mailbox=",
+                "welcome/execute=",
+            ],
+        )
 
     def test_only_a_quota_of_the_kind_maildir_counts_the_copy(self) -> None:
         shield = self.make_shield({"plugin/quota": "dict:A::proxy::a", "plugin/quota2": "maildir"}, quota3="dict:B")
