@@ -71,8 +71,11 @@ def before_call(context: Any, case: Any, kwargs: Any) -> None:
 def filter_failure(context: Any, failure: Any, case: Any, response: Any) -> bool:
     """Keep a failure, unless it comes from a rule that no schema can express."""
     if failure.code == "ST202":
-        return not UNDESCRIBED_RULES.search(response.text)
+        # Schemathesis takes the `message_id` of a list for the message's id, and sends a null there as `None`.
+        is_null_id = "/messages/None" in response.request.url
+        return not (is_null_id or UNDESCRIBED_RULES.search(response.text))
     # Older accounts can have domains that the DNS does not allow, so the parser accepts more than its pattern.
+    # Schemathesis reports the `if` and `else` of that schema as `allOf`.
     return not (
-        failure.code == "ST201" and re.search(r"violates `(pattern|format|anyOf)` at \S*domain", failure.message)
+        failure.code == "ST201" and re.search(r"violates `(pattern|format|anyOf|allOf)` at \S*domain", failure.message)
     )
