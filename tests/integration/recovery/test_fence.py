@@ -19,7 +19,7 @@ from sora.core.rights import RightsEdit, parse_rights
 from sora.jobs.collect import Collector
 from sora.mail.address_directory import provide_account
 from sora.recovery.errors import BackupFailed
-from sora.recovery.journal import fail_over, names
+from sora.recovery.journal import fail_over, names, signs
 from sora.recovery.journal import watch as watch_module
 from sora.recovery.journal.catch_up import JournalCatchUp
 from sora.recovery.journal.comparison import JournalMissing
@@ -483,6 +483,21 @@ class FailOverTests(FenceCase):
         # The other server may only be restarting.
         await self.give_foreign_sign(0.0)
         await self.assert_keeps_waiting()
+
+    @long_test
+    async def test_import_does_not_take_its_own_server_for_a_rival_when_a_short_wait_ends(self) -> None:
+        await self.use_database(await self.copy_database())
+        await self.give_foreign_sign()
+        await self.assert_state(DatabaseState.WAITING)
+
+        async def end_waiting(*_: Any) -> None:
+            self.watch_signs(is_alive=False)
+            await self.run_watch()
+
+        self.patch(signs, "aio", mock.Mock(sleep=end_waiting))
+        await self.import_objects()
+        await self.assert_state(DatabaseState.WRITER)
+        self.assert_mail("ann inbox old")
 
     @long_test
     async def test_mail_that_a_standby_lacks_survives_the_loss_of_that_standby(self) -> None:

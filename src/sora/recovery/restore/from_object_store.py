@@ -51,7 +51,13 @@ async def import_objects(host: RestoreHost, site: RebuildSite, options: RebuildO
     async with run_alone(site.store.leases, host.reactor, "restore"):
         record, is_waiting = await _compare_with_journal(site, options)
         if is_waiting and not options.dry_run:
-            await require_no_writer(host, site.objects)
+            try:
+                await require_no_writer(host, site.objects)
+            except BackupFailed:
+                # Some holds end by themselves, and the signs are then those of this database's own server.
+                record, is_waiting = await _compare_with_journal(site, options)
+                if is_waiting:
+                    raise
         run = TakeOver(host, site, options, LaterMail.ALL)
         if await _needs_rebuild(site, is_waiting=is_waiting):
             return await run.rebuild_in_place(is_waiting=is_waiting)
