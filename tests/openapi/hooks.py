@@ -25,6 +25,8 @@ UNDESCRIBED_RULES = re.compile(
     "|the file has no line of headings"
     # The patterns of addresses know neither the octets of a local part, nor what `$` and `*` mean in a target.
     "|the local part is malformed|must not contain a \\+detail|targets: invalid"
+    # A password has a format in place of the pattern that excludes NUL.
+    "|(new|current|password): contains a NUL"
     # In a query, a comma separates two flags.
     "|flags: must have 1 to"
 )
