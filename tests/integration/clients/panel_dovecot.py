@@ -87,6 +87,17 @@ _PARTS = {
         "protocol doveadm {; doveadm_worker_count = 2; crypt_write_algorithm = aes-256-gcm-sha256; }",
     ),
     "paths by namespace": ("", "namespace inbox {; maildir {; mail_control_path = ~/control; }; }"),
+    "layout by namespace": ("", "namespace inbox {; mailbox_list_layout = fs; }"),
+    "location by namespace": (
+        "namespace inbox {; location = DRIVER:%h/mail/; }",
+        "namespace inbox {; mail_driver = DRIVER; mail_path = ~/mail; }",
+    ),
+    "INBOX elsewhere": (
+        "namespace inbox {; inbox = no; }; namespace spool {; inbox = yes; prefix = Spool/; separator = /; list = no;"
+        "location = maildir:~/spool; }",
+        "namespace inbox {; inbox = no; }; namespace spool {; inbox = yes; prefix = Spool/; separator = /; list = no;"
+        "mail_driver = maildir; mail_path = ~/spool; }",
+    ),
     "names in UTF-8": ("mail_location = DRIVER:~/mail:UTF-8", "mailbox_list_utf8 = yes"),
 }
 """Settings for 2.3 and for 2.4. A semicolon stands for a line end."""

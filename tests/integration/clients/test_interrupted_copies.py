@@ -266,6 +266,31 @@ class InterruptedCopyTests(SynchronousTestCase):
     def test_dovecot_with_paths_by_namespace_stays_the_same_and_gets_encrypted_mail_back(self) -> None:
         self.check_round_trip("paths by namespace")
 
+    def test_dovecot_with_a_layout_by_namespace_stays_the_same_and_gets_encrypted_mail_back(self) -> None:
+        self.check_round_trip("layout by namespace")
+
+    def fill_dovecot(self, driver: str, part: str) -> None:
+        self.random = random.Random(0)  # noqa: S311
+        self.start_servers(driver, [part])
+        with self.old.sign_in(self.ann) as client:
+            self.change_mail(client, 3)
+
+    def test_maildir_whose_namespace_repeats_the_usual_location_is_copied(self) -> None:
+        self.fill_dovecot("maildir", "location by namespace")
+        self.lab.admin(*self.command)
+        self.assert_both_have_the_same_mail()
+
+    def check_inbox_elsewhere_is_refused(self, driver: str) -> None:
+        self.fill_dovecot(driver, "INBOX elsewhere")
+        answer = warm.run("sora-admin", *self.command, "--switch-to=", expect=1)
+        self.assertIn("INBOX is in `namespace spool`, which has its own location", answer.stdout + answer.stderr)
+
+    def test_maildir_is_not_switched_without_an_inbox_that_is_elsewhere(self) -> None:
+        self.check_inbox_elsewhere_is_refused("maildir")
+
+    def test_mdbox_is_not_switched_without_an_inbox_that_is_elsewhere(self) -> None:
+        self.check_inbox_elsewhere_is_refused("mdbox")
+
     def test_move_back_uses_the_folders_that_dovecot_spells_in_utf8(self) -> None:
         self.random = random.Random(0)  # noqa: S311
         self.start_servers("maildir", ["names in UTF-8"])

@@ -43,10 +43,15 @@ _QUOTA_ROOT: Final = re.compile(r"quota\d*")
 _COPY_STORAGE: Final = (
     "mail_driver=maildir",
     "mail_inbox_path=.",
+    "mailbox_list_layout=maildir++",
+    "mailbox_list_utf8=no",
     "mailbox_list_index_prefix=dovecot.list.index",
+    "mailbox_directory_name=",
+    "mailbox_root_directory_name=",
+    "mailbox_subscriptions_filename=subscriptions",
     *(f"mail_{kind}_path=" for kind in ("index", "index_private", "cache", "control", "volatile", "alt")),
 )
-"""The settings of Dovecot 2.4 that keep all files of a copy below its `mail_path`."""
+"""The settings of Dovecot 2.4 that make a copy a plain Maildir, with all its files below `mail_path`."""
 
 
 def is_newer_dovecot(user_fields: Mapping[str, str]) -> bool:
