@@ -98,6 +98,10 @@ _PARTS = {
         "namespace inbox {; inbox = no; }; namespace spool {; inbox = yes; prefix = Spool/; separator = /; list = no;"
         "mail_driver = maildir; mail_path = ~/spool; }",
     ),
+    "folders elsewhere": (
+        "namespace inbox {; location = maildir:~/folders:INBOX=~/mail; }",
+        "namespace inbox {; mail_path = ~/folders; mail_inbox_path = ~/mail; }",
+    ),
     "names in UTF-8": ("mail_location = DRIVER:~/mail:UTF-8", "mailbox_list_utf8 = yes"),
 }
 """Settings for 2.3 and for 2.4. A semicolon stands for a line end."""
@@ -115,6 +119,7 @@ class PanelDovecot:
 
     folder: Path
     port: int
+    is_newer: bool
 
     @property
     def config(self) -> Path:
@@ -134,7 +139,7 @@ def start_panel_dovecot(folder: Path, users: list[str], driver: str, parts: list
     """Run Dovecot in an empty folder, with a mail format and some of `_PARTS`."""
     require("dovecot", "root")
     is_newer = not run("dovecot", "--version").stdout.startswith("2.3.")
-    dovecot, owner = PanelDovecot(folder, *free_ports(1)), pwd.getpwnam("mail")
+    dovecot, owner = PanelDovecot(folder, free_ports(1)[0], is_newer), pwd.getpwnam("mail")
     folder.chmod(0o755)
     (folder / "mail").mkdir()
     shutil.chown(folder / "mail", "mail")

@@ -291,6 +291,15 @@ class InterruptedCopyTests(SynchronousTestCase):
     def test_mdbox_is_not_switched_without_an_inbox_that_is_elsewhere(self) -> None:
         self.check_inbox_elsewhere_is_refused("mdbox")
 
+    def test_maildir_whose_folders_are_elsewhere_is_copied_whole_or_refused(self) -> None:
+        self.fill_dovecot("maildir", "folders elsewhere")
+        if self.old.is_newer:
+            self.lab.admin(*self.command)
+            self.assert_both_have_the_same_mail()
+        else:
+            answer = warm.run("sora-admin", *self.command, "--switch-to=", expect=1)
+            self.assertIn("which has its own location", answer.stdout + answer.stderr)
+
     def test_move_back_uses_the_folders_that_dovecot_spells_in_utf8(self) -> None:
         self.random = random.Random(0)  # noqa: S311
         self.start_servers("maildir", ["names in UTF-8"])

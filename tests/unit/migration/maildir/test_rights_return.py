@@ -4,7 +4,8 @@ from types import SimpleNamespace
 from typing import Any
 
 from sora.mail.account_report import AccountReport
-from sora.migration.maildir.dovecot import DoveadmLacksCommand, DovecotMailLocation, DovecotSection
+from sora.migration.maildir.dovecot import DoveadmLacksCommand, DovecotMailLocation
+from sora.migration.maildir.dovecot_config import DovecotNamespaces
 from sora.migration.maildir.dovecot_survey import DovecotSurvey
 from sora.migration.maildir.move_record import DovecotMoveRecord, write_move_record
 from sora.migration.maildir.rights_return import RightsReturn
@@ -27,7 +28,7 @@ class RightsReturnTests(RightsCase):
         self.calls: dict[tuple[str, str], list[str]] = {}
         self.dovecot: Any = SimpleNamespace(
             list_sections=lambda _: [],
-            find_inbox_namespace=lambda: DovecotSection("namespace", "inbox"),
+            find_namespaces=lambda _: DovecotNamespaces(),
             ask_default_separator=lambda *_: "/",
             list_mailboxes=lambda _: ["INBOX"],
             list_grantees=lambda _, mailbox: ["owner", *grantees] if mailbox == "INBOX" else [],
