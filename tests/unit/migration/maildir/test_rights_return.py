@@ -28,7 +28,7 @@ class RightsReturnTests(RightsCase):
         self.calls: dict[tuple[str, str], list[str]] = {}
         self.dovecot: Any = SimpleNamespace(
             list_sections=lambda _: [],
-            find_namespaces=lambda _: DovecotNamespaces(),
+            find_namespaces=lambda *_: DovecotNamespaces(),
             ask_default_separator=lambda *_: "/",
             list_mailboxes=lambda _: ["INBOX"],
             list_grantees=lambda _, mailbox: ["owner", *grantees] if mailbox == "INBOX" else [],
