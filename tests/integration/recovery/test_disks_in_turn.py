@@ -1,18 +1,23 @@
 """A server whose place is one of two disks at the same path."""
 
 import shutil
+from unittest.mock import Mock
 
 from twisted.internet import reactor
+from twisted.internet.defer import Deferred
 
 from sora.core.errors import Temporary
 from sora.recovery.backup import follower
 from sora.recovery.backup.create import BackupRun, BackupSource
+from sora.recovery.backup.follower import BackupFollower
 from sora.recovery.journal.claims import read_claim
 from sora.recovery.journal.listing import expire_journal
+from sora.recovery.journal.signs import read_newest_sign
 from sora.recovery.states import DatabaseState
 from tests.integration.database import server
 from tests.integration.recovery.following_case import FollowingCase
 from tests.support.long import long_test
+from tests.support.waiting import poll_until
 
 
 @long_test
@@ -37,21 +42,55 @@ class DisksInTurnTests(FollowingCase):
         self.assertEqual((await self.restore()).losses, [])
         self.assert_mail(*(f"ann inbox {subject}" for subject in ("old", *subjects)))
 
-    async def test_idle_server_brings_a_disk_up_to_date_that_is_changed_while_it_runs(self) -> None:
+    async def change_disk_below_follower(self, *, is_sign_due: bool) -> BackupFollower:
+        """Return a follower that has copied `monday` to one disk, and has not seen the other one yet."""
         await self.deliver("monday", is_uploaded=True)
         await self.follow(job := self.make_follower())
         self.swap_directories()
-        job._next_period, job._idle_periods = 1.0, 0
+        job._next_period, job._idle_periods = 1.0 if is_sign_due else float("inf"), 0
+        self.patch(follower, "_STOP_TIME_MAX", 60.0)
+        return job
+
+    async def test_idle_server_brings_a_disk_up_to_date_that_is_changed_while_it_runs(self) -> None:
+        job = await self.change_disk_below_follower(is_sign_due=True)
         for _ in range(2):
             await job.step()
         await self.assert_restorable("monday")
 
-    async def test_stopping_server_brings_a_disk_up_to_date_that_has_just_been_changed(self) -> None:
-        await self.deliver("monday", is_uploaded=True)
-        await self.follow(job := self.make_follower())
-        self.swap_directories()
-        self.patch(follower, "_STOP_TIME_MAX", 60.0)
+    async def test_stop_between_two_signs_of_life_brings_a_changed_disk_up_to_date(self) -> None:
+        job = await self.change_disk_below_follower(is_sign_due=False)
         await job.stopService()
+        await self.assert_restorable("monday")
+
+    async def test_stop_when_a_sign_of_life_is_due_brings_a_changed_disk_up_to_date(self) -> None:
+        job = await self.change_disk_below_follower(is_sign_due=True)
+        await job.stopService()
+        self.assertEqual((await read_newest_sign(self.copies)).period, 0)
+        await self.assert_restorable("monday")
+
+    async def test_stop_after_new_mail_brings_a_changed_disk_up_to_date(self) -> None:
+        job = await self.change_disk_below_follower(is_sign_due=True)
+        await self.deliver("tuesday", is_uploaded=True)
+        await self.write_journal()
+        await job.stopService()
+        await self.assert_restorable("monday", "tuesday")
+
+    async def test_stop_brings_a_changed_disk_up_to_date_that_an_interrupted_round_has_given_a_sign(self) -> None:
+        job = await self.change_disk_below_follower(is_sign_due=True)
+        hanging = self.patch(job, "_copy_journal", copy_journal := Mock(return_value=Deferred()))
+        job.startService()
+        await poll_until(lambda: copy_journal.called)
+        hanging.restore()
+        job._next_period = float("inf")
+        await job.stopService()
+        await self.assert_restorable("monday")
+
+    async def test_stop_marks_an_unchanged_disk_as_stopped_without_comparing_its_whole_journal(self) -> None:
+        job = await self.change_disk_below_follower(is_sign_due=False)
+        self.swap_directories()
+        self.patch(follower, "list_bases", lambda _: self.fail("the journal was compared from its base"))
+        await job.stopService()
+        self.assertEqual((await read_newest_sign(self.copies)).period, 0)
         await self.assert_restorable("monday")
 
     async def restore_snapshot_after_both_disks_have_gone_on(self, *, from_last_disk: bool) -> None:
