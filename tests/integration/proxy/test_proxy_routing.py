@@ -283,12 +283,16 @@ class ScramTests(ProxyTests):
 
     @long_test
     async def test_proxy_passes_a_scram_exchange_through_to_the_backend(self) -> None:
-        _, backend = await self.start(
+        sora, backend = await self.start(
             self.text('[server]\ntrusted_networks = ["127.0.0.1"]\n').replace("[auth]", SCRAM)
         )
         _, port = await self.proxy("imap_proxy", backend.ports["imap"])
         # The SCRAM verifier is stored at the first login with a plain password.
         (await in_thread(try_sign_in, backend.ports["imap"])).close()
         await self.until(lambda: self.sql("SELECT count(scram) FROM secrets") == [(1,)])
-        self.assertTrue((await in_thread(self.prove, port, PASSWORD)).startswith(b"a OK"))
-        self.assertTrue((await in_thread(self.prove, port, "wrong")).startswith(b"a NO [AUTHENTICATIONFAILED]"))
+        # The backend hears of that a moment after the commit, and only then drops the account from its cache.
+        assert sora.roles.servers is not None
+        cache = sora.roles.servers.services.login_account_cache
+        await self.until(lambda: (cached := cache.find_cached(ANNA)) is None or cached.credentials[0].scram is not None)
+        self.assertRegex(await in_thread(self.prove, port, PASSWORD), rb"^a OK")
+        self.assertRegex(await in_thread(self.prove, port, "wrong"), rb"^a NO \[AUTHENTICATIONFAILED\]")
