@@ -4,16 +4,18 @@ import shutil
 from unittest.mock import Mock
 
 from twisted.internet import reactor
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
 
 from sora.core.errors import Temporary
 from sora.recovery.backup import follower
 from sora.recovery.backup.create import BackupRun, BackupSource
 from sora.recovery.backup.follower import BackupFollower
+from sora.recovery.backup.repository import BackupRepository
 from sora.recovery.journal.claims import read_claim
 from sora.recovery.journal.listing import expire_journal
 from sora.recovery.journal.signs import read_newest_sign
 from sora.recovery.states import DatabaseState
+from sora.storage.disk.object_store import DirectoryObjectStore
 from tests.integration.database import server
 from tests.integration.recovery.following_case import FollowingCase
 from tests.support.long import long_test
@@ -92,6 +94,26 @@ class DisksInTurnTests(FollowingCase):
         await job.stopService()
         self.assertEqual((await read_newest_sign(self.copies)).period, 0)
         await self.assert_restorable("monday")
+
+    async def stop_without_disk(self, *new_subjects: str) -> str | None:
+        """Remove the disk below a follower, stop that, and return the problem that it has recorded."""
+        job = await self.change_disk_below_follower(is_sign_due=False)
+        shutil.rmtree(self.directory / "backup")
+        # A server expects a backup there, unlike the command that has made this one.
+        disk = DirectoryObjectStore(self.directory / "backup", reactor=reactor, is_in_use=lambda: succeed(True))
+        self.addCleanup(disk.close)
+        self.repository = BackupRepository(disk, reactor, key=None)
+        for subject in new_subjects:
+            await self.deliver(subject, is_uploaded=True)
+            await self.write_journal()
+        await job.stopService()
+        return (await self.read_progress()).problem
+
+    async def test_stop_records_that_new_mail_could_not_be_copied_to_an_absent_disk(self) -> None:
+        self.assertIn("mount its disk", await self.stop_without_disk("tuesday") or "")
+
+    async def test_stop_records_no_problem_if_the_absent_disk_has_everything(self) -> None:
+        self.assertIsNone(await self.stop_without_disk())
 
     async def restore_snapshot_after_both_disks_have_gone_on(self, *, from_last_disk: bool) -> None:
         snapshot = await self.copy_database()
