@@ -373,14 +373,24 @@ class CrashTests(WorkerTests):
         self.serve()
         self.assertEqual(self.inbox(), [])
 
+    def are_ports_free(self) -> bool:
+        """Return whether no process listens on the server's ports."""
+        try:
+            with socket.create_server((HOST, self.imap)), socket.create_server((HOST, self.lmtp)):
+                return True
+        except OSError:
+            return False
+
     @long_test
-    def test_server_can_start_again_immediately_after_sigkill_and_keeps_its_mail(self) -> None:
+    def test_server_can_start_again_after_sigkill_as_soon_as_its_ports_are_free_and_keeps_its_mail(self) -> None:
         for number in range(2):
             process = self.serve()
             with smtplib.LMTP(HOST, self.lmtp) as sender:
                 self.deliver(sender, f"m{number}")
             process.kill()
             process.wait()
+            # The workers listen until they notice that their parent is gone. They and PostgreSQL end later still.
+            self.until(self.are_ports_free)
             self.output.write_text("")
         self.serve()
         self.assertEqual(self.subjects(), ["m0", "m1"])
