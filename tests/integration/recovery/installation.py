@@ -252,8 +252,8 @@ class InstallationCase(unittest.TestCase):
     def objects(self) -> Any:
         return read_bodies_in(self.stored, self.configuration, reactor)
 
-    def open_directory(self, name: str) -> DirectoryObjectStore:
-        objects = DirectoryObjectStore(self.directory / name, reactor=reactor)
+    def open_directory(self, name: str, **options: Any) -> DirectoryObjectStore:
+        objects = DirectoryObjectStore(self.directory / name, reactor=reactor, **options)
         self.addCleanup(objects.close)
         return objects
 

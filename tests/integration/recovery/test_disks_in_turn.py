@@ -11,11 +11,11 @@ from sora.recovery.backup import follower
 from sora.recovery.backup.create import BackupRun, BackupSource
 from sora.recovery.backup.follower import BackupFollower
 from sora.recovery.backup.repository import BackupRepository
+from sora.recovery.journal import signs
 from sora.recovery.journal.claims import read_claim
 from sora.recovery.journal.listing import expire_journal
 from sora.recovery.journal.signs import read_newest_sign
 from sora.recovery.states import DatabaseState
-from sora.storage.disk.object_store import DirectoryObjectStore
 from tests.integration.database import server
 from tests.integration.recovery.following_case import FollowingCase
 from tests.support.long import long_test
@@ -95,13 +95,19 @@ class DisksInTurnTests(FollowingCase):
         self.assertEqual((await read_newest_sign(self.copies)).period, 0)
         await self.assert_restorable("monday")
 
+    async def test_idle_stop_reads_the_signs_of_life_only_once(self) -> None:
+        job = await self.change_disk_below_follower(is_sign_due=False)
+        self.swap_directories()
+        self.patch(signs, "read_newest_sign", read_sign := Mock(wraps=read_newest_sign))
+        await job.stopService()
+        self.assertEqual(read_sign.call_count, 1)
+
     async def stop_without_disk(self, *new_subjects: str) -> str | None:
         """Remove the disk below a follower, stop that, and return the problem that it has recorded."""
         job = await self.change_disk_below_follower(is_sign_due=False)
         shutil.rmtree(self.directory / "backup")
         # A server expects a backup there, unlike the command that has made this one.
-        disk = DirectoryObjectStore(self.directory / "backup", reactor=reactor, is_in_use=lambda: succeed(True))
-        self.addCleanup(disk.close)
+        disk = self.open_directory("backup", is_in_use=lambda: succeed(True))
         self.repository = BackupRepository(disk, reactor, key=None)
         for subject in new_subjects:
             await self.deliver(subject, is_uploaded=True)
