@@ -2,13 +2,14 @@
 
 # ruff: noqa: S608  the pieces are constants
 
+from collections.abc import Callable
 from contextlib import closing
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 from unittest import mock
 
 from twisted.internet import reactor
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, DeferredQueue
 from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 
@@ -114,25 +115,6 @@ class CopyTests(FenceCase):
         self.assertEqual(await self.read_objects(), before)
         self.assertLessEqual({"database-waiting", "database-set-back"}, {event.get("event") for event in events})
 
-    async def test_two_copies_that_store_a_segment_at_once_do_not_both_go_on(self) -> None:
-        other, objects = await self.open_store(await self.copy_database()), self.objects
-        await other.accounts.add_alias(self.ann, "there@example.org")
-        await self.store.accounts.add_alias(self.ann, "here@example.org")
-        put, waiting = objects.put, []
-
-        def put_together(key: str, data: bytes) -> "Deferred[None]":
-            waiting.append(Deferred().addCallback(lambda _: put(key, data)))
-            own = waiting[-1]
-            for one in waiting if len(waiting) == 2 else ():
-                one.callback(None)
-            return own
-
-        self.patch(objects, "put", put_together)
-        writings = [aio.start(self.open_writer(store, objects).write_segment()) for store in (self.store, other)]
-        results = [await one.addErrback(lambda failure: failure.trap(NotTheWriter)) for one in writings]
-        self.assertIn(NotTheWriter, results)
-        self.assertEqual(len((await self.list_journal()).segments), 1 + results.count(None))
-
     async def test_new_database_beside_a_journal_waits_also_after_it_has_got_an_account(self) -> None:
         await self.lose_database()
         await self.start_gate()
@@ -209,6 +191,76 @@ class CopyTests(FenceCase):
         self.sql(f"UPDATE journal_position SET position = '1-0'; {RESTART_POSTGRESQL}")
         await self.store.journal.record_check(compared, None)
         self.assertFalse((await self.store.journal.read_record()).is_checked)
+
+
+class HeldCall(NamedTuple):
+    """A call to the object store. The test decides when it runs, and when its caller gets the answer."""
+
+    run: "Callable[[], Deferred[None]]"
+    answer: "Deferred[None]"
+
+
+class SimultaneousWriterTests(FenceCase):
+    """Two copies of a database have both found that they are the writer, and each is about to store a segment."""
+
+    def hold_calls(self, objects: Any, method: str) -> "DeferredQueue[HeldCall]":
+        call, held = getattr(objects, method), DeferredQueue()
+
+        def hold_call(*arguments: Any) -> "Deferred[None]":
+            answer = Deferred()
+            held.put(HeldCall(partial(call, *arguments), answer))
+            return answer
+
+        self.patch(objects, method, hold_call)
+        return held
+
+    async def start_writings(self) -> None:
+        other, objects = await self.open_store(await self.copy_database()), self.objects
+        self.earlier = set((await self.list_journal()).segments)
+        await other.accounts.add_alias(self.ann, "there@example.org")
+        await self.store.accounts.add_alias(self.ann, "here@example.org")
+        puts, self.deletions = self.hold_calls(objects, "put"), self.hold_calls(objects, "delete")
+        self.writings, self.puts = [], []
+        for store in (self.store, other):
+            self.writings.append(aio.start(self.open_writer(store, objects).write_segment()))
+            self.puts.append(await puts.get())
+
+    async def assert_gives_up(self, writing: "Deferred[Any]", deletion: HeldCall) -> None:
+        deletion.answer.callback(await deletion.run())
+        with self.assertRaises(NotTheWriter):
+            await writing
+
+    async def list_new_segments(self) -> set[names.JournalPosition]:
+        return set((await self.list_journal()).segments) - self.earlier
+
+    async def test_copy_that_stores_its_segment_later_gives_up(self) -> None:
+        await self.start_writings()
+        first, second = self.puts
+        first.answer.callback(await first.run())
+        stored = await self.writings[0]
+        second.answer.callback(await second.run())
+        await self.assert_gives_up(self.writings[1], await self.deletions.get())
+        self.assertEqual(await self.list_new_segments(), {stored.position})
+
+    async def test_copies_that_see_each_other_both_give_up(self) -> None:
+        await self.start_writings()
+        await aio.gather(put.run() for put in self.puts)
+        deletions = []
+        for put in self.puts:
+            put.answer.callback(None)
+            deletions.append(await self.deletions.get())
+        for writing, deletion in zip(self.writings, deletions, strict=True):
+            await self.assert_gives_up(writing, deletion)
+        self.assertEqual(await self.list_new_segments(), set())
+
+    async def test_copy_goes_on_if_the_other_has_already_given_up(self) -> None:
+        await self.start_writings()
+        await aio.gather(put.run() for put in self.puts)
+        self.puts[0].answer.callback(None)
+        await self.assert_gives_up(self.writings[0], await self.deletions.get())
+        self.puts[1].answer.callback(None)
+        stored = await self.writings[1]
+        self.assertEqual(await self.list_new_segments(), {stored.position})
 
 
 class AbsentObjectStoreTests(FenceCase):
