@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from unittest import mock
 
 from twisted.internet import reactor
-from twisted.internet.defer import Deferred, DeferredQueue
+from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 
@@ -36,6 +36,7 @@ from sora.storage.postgres.schema.journal_tables import RECORDED
 from tests.integration.database import server
 from tests.integration.recovery.installation import ANN, BOB, RESTART_POSTGRESQL, InstallationCase
 from tests.support.long import long_test
+from tests.support.waiting import poll_until
 
 
 class FenceCase(InstallationCase):
@@ -203,13 +204,12 @@ class HeldCall(NamedTuple):
 class SimultaneousWriterTests(FenceCase):
     """Two copies of a database have both found that they are the writer, and each is about to store a segment."""
 
-    def hold_calls(self, objects: Any, method: str) -> "DeferredQueue[HeldCall]":
-        call, held = getattr(objects, method), DeferredQueue()
+    def hold_calls(self, objects: Any, method: str) -> list[HeldCall]:
+        call, held = getattr(objects, method), []
 
         def hold_call(*arguments: Any) -> "Deferred[None]":
-            answer = Deferred()
-            held.put(HeldCall(partial(call, *arguments), answer))
-            return answer
+            held.append(HeldCall(partial(call, *arguments), Deferred()))
+            return held[-1].answer
 
         self.patch(objects, method, hold_call)
         return held
@@ -219,16 +219,26 @@ class SimultaneousWriterTests(FenceCase):
         self.earlier = set((await self.list_journal()).segments)
         await other.accounts.add_alias(self.ann, "there@example.org")
         await self.store.accounts.add_alias(self.ann, "here@example.org")
-        puts, self.deletions = self.hold_calls(objects, "put"), self.hold_calls(objects, "delete")
-        self.writings, self.puts = [], []
+        self.puts, self.deletions = self.hold_calls(objects, "put"), self.hold_calls(objects, "delete")
+        self.writings = []
         for store in (self.store, other):
             self.writings.append(aio.start(self.open_writer(store, objects).write_segment()))
-            self.puts.append(await puts.get())
+            await poll_until(lambda: len(self.puts) == len(self.writings), "the copy to store its segment")
 
-    async def assert_gives_up(self, writing: "Deferred[Any]", deletion: HeldCall) -> None:
-        deletion.answer.callback(await deletion.run())
-        with self.assertRaises(NotTheWriter):
-            await writing
+    async def assert_give_up(self, *writings: "Deferred[Any]") -> None:
+        """Each asks to delete its segment, and none is deleted until all have asked."""
+        await poll_until(lambda: len(self.deletions) == len(writings) or any(one.called for one in writings))
+        while self.deletions:
+            deletion = self.deletions.pop()
+            deletion.answer.callback(await deletion.run())
+        for writing in writings:
+            with self.assertRaises(NotTheWriter):
+                await writing
+
+    async def assert_goes_on(self, writing: "Deferred[Any]") -> names.JournalPosition:
+        await poll_until(lambda: self.deletions or writing.called)
+        self.assertEqual(self.deletions, [])
+        return (await writing).position
 
     async def list_new_segments(self) -> set[names.JournalPosition]:
         return set((await self.list_journal()).segments) - self.earlier
@@ -237,30 +247,27 @@ class SimultaneousWriterTests(FenceCase):
         await self.start_writings()
         first, second = self.puts
         first.answer.callback(await first.run())
-        stored = await self.writings[0]
+        position = await self.assert_goes_on(self.writings[0])
         second.answer.callback(await second.run())
-        await self.assert_gives_up(self.writings[1], await self.deletions.get())
-        self.assertEqual(await self.list_new_segments(), {stored.position})
+        await self.assert_give_up(self.writings[1])
+        self.assertEqual(await self.list_new_segments(), {position})
 
     async def test_copies_that_see_each_other_both_give_up(self) -> None:
         await self.start_writings()
         await aio.gather(put.run() for put in self.puts)
-        deletions = []
         for put in self.puts:
             put.answer.callback(None)
-            deletions.append(await self.deletions.get())
-        for writing, deletion in zip(self.writings, deletions, strict=True):
-            await self.assert_gives_up(writing, deletion)
+        await self.assert_give_up(*self.writings)
         self.assertEqual(await self.list_new_segments(), set())
 
     async def test_copy_goes_on_if_the_other_has_already_given_up(self) -> None:
         await self.start_writings()
         await aio.gather(put.run() for put in self.puts)
         self.puts[0].answer.callback(None)
-        await self.assert_gives_up(self.writings[0], await self.deletions.get())
+        await self.assert_give_up(self.writings[0])
         self.puts[1].answer.callback(None)
-        stored = await self.writings[1]
-        self.assertEqual(await self.list_new_segments(), {stored.position})
+        position = await self.assert_goes_on(self.writings[1])
+        self.assertEqual(await self.list_new_segments(), {position})
 
 
 class AbsentObjectStoreTests(FenceCase):
