@@ -39,7 +39,9 @@ class DatabaseLossTests(ServiceTests):
 
     @long_test
     async def test_service_resumes_when_postgresql_is_back(self) -> None:
-        _, answers = await self.serve("[local_cache]\nmemory = 0\n")
+        sora, answers = await self.serve("[local_cache]\nmemory = 0\n")
+        assert sora.roles.servers is not None
+        feed = sora.roles.servers.services.store.feed
         self.assertEqual(await in_thread(answers.deliver, message("before")), {})
         await self.until(lambda: self.postgres.execute(self.settings.name, "SELECT 1 FROM staged_bodies") == [])
         idler = await self.idle(answers)
@@ -48,6 +50,8 @@ class DatabaseLossTests(ServiceTests):
         await in_thread(reader.select, "INBOX")
         for round_ in range(2):
             await self.kill()
+            # Until the server notices the loss, it signs in from its cache.
+            await self.until(lambda: not feed.is_current)
             refused = await in_thread(answers.deliver, message(f"meanwhile {round_}"))
             self.assertEqual(refused[ANNA][0] // 100, 4, refused)
             self.assertEqual(await in_thread(_code, reader, "STATUS"), "UNAVAILABLE")

@@ -22,6 +22,7 @@ from tests.support.programs import (
     wait_until_listening,
 )
 from tests.support.server import TWISTD, TWISTD_WITH_LOGGER, stop_sora
+from tests.support.waiting import wait_until
 from tests.support.warm import Program
 
 
@@ -101,11 +102,12 @@ class EmbeddedDefaultsTests(ProcessTests):
         self.assertIn("new@example.org", run_admin("accounts", "list"))
         self.assertEqual(login("first"), "OK")
         run_admin("accounts", "update", "--email", "new@example.org", "--password-stdin", stdin="second\n")
-        self.assertIn("AUTHENTICATIONFAILED", login("first"))
+        # The server hears of a change a moment after the commit.
+        wait_until(lambda: "AUTHENTICATIONFAILED" in login("first"), "the refusal of the former password")
         self.assertEqual(login("second"), "OK")
         self.assertIn("nothing is wrong", run_admin("check"))
         run_admin("accounts", "delete", "--email", "new@example.org", "--yes")
-        self.assertIn("AUTHENTICATIONFAILED", login("second"))
+        wait_until(lambda: "AUTHENTICATIONFAILED" in login("second"), "the refusal of the deleted account")
         self.assertIsNone(process.poll())
         # And without a server: the command starts PostgreSQL for itself, and ends it.
         stop_sora(process)
