@@ -50,11 +50,11 @@ class DatabaseLossTests(ServiceTests):
         await in_thread(reader.select, "INBOX")
         for round_ in range(2):
             await self.kill()
-            # Until the server notices the loss, it signs in from its cache.
-            await self.until(lambda: not feed.is_current)
             refused = await in_thread(answers.deliver, message(f"meanwhile {round_}"))
             self.assertEqual(refused[ANNA][0] // 100, 4, refused)
             self.assertEqual(await in_thread(_code, reader, "STATUS"), "UNAVAILABLE")
+            # Until the server notices the loss, it signs in from its cache.
+            await self.until(lambda: not feed.is_current)
             self.assertEqual(await in_thread(_sign_in_code, answers), "UNAVAILABLE")
             await in_thread(self.postgres.start)
             await self.until_delivered(answers, message(f"after {round_}"))
