@@ -20,10 +20,10 @@ from sora.core.quota import QuotaLimits
 from sora.core.rights import RightsEdit, parse_rights
 from sora.mail.account_report import AccountReport
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
-from sora.migration.maildir.dovecot import Dovecot, DovecotMailLocation
+from sora.migration.dovecot.doveadm import Dovecot, DovecotMailLocation
+from sora.migration.dovecot.move_directions import MoveToDovecot, MoveTools
 from sora.migration.maildir.folder_names import FolderLayout
 from sora.migration.maildir.import_options import ImportOptions
-from sora.migration.maildir.move_directions import MoveToDovecot, MoveTools
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.contacts import FIRST_BOOK, CardContent
 from sora.storage.interfaces.model import Actor, FlagChange, NewMailbox

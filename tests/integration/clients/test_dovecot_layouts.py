@@ -10,10 +10,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from sora.mail.account_report import AccountReport
 from sora.mail.account_settings import SavedScript, read_scripts
-from sora.migration.maildir.dovecot import Dovecot
-from sora.migration.maildir.dovecot_survey import DovecotSurvey
+from sora.migration.dovecot.doveadm import Dovecot
+from sora.migration.dovecot.move_directions import MoveTools
+from sora.migration.dovecot.survey import DovecotSurvey
 from sora.migration.maildir.import_options import ImportOptions
-from sora.migration.maildir.move_directions import MoveTools
 from tests.integration.clients.dovecot_server import SERVICES, start
 from tests.support.long import long_test
 from tests.support.programs import free_ports

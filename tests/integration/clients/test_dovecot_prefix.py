@@ -7,7 +7,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from sora.migration.maildir.dovecot import Dovecot
+from sora.migration.dovecot.doveadm import Dovecot
 from tests.integration.clients.dovecot_server import SERVICES, start
 from tests.support.long import long_test
 from tests.support.programs import free_ports

@@ -17,7 +17,7 @@ from tempfile import TemporaryDirectory, TemporaryFile
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from sora.migration.maildir.dovecot import Dovecot
+from sora.migration.dovecot.doveadm import Dovecot
 from tests.integration.clients.panel_dovecot import HOST, start_panel_dovecot
 from tests.support import warm
 from tests.support.blocking_clients import BlockingImapClient

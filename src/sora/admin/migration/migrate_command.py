@@ -20,7 +20,7 @@ from sora.admin.terminal import dry_run_option, json_option, print_json, print_n
 
 if TYPE_CHECKING:
     from sora.migration.bulk_run import BulkRun
-    from sora.migration.maildir.moves import MovePlan
+    from sora.migration.dovecot.moves import MovePlan
 
 DEFAULT_STAGING: Final = "/var/lib/sora/dovecot"
 
@@ -86,10 +86,10 @@ def migrate_dovecot(
     """
     from sora.admin.migration.bulk_command import run_bulk_command
     from sora.mail.account_report import format_places
-    from sora.migration.maildir import dovecot, move_directions, moves
+    from sora.migration.dovecot import doveadm, move_directions, moves
+    from sora.migration.dovecot.staged_copy import remove_private_folders
     from sora.migration.maildir.import_options import ImportOptions
     from sora.migration.maildir.move_record import list_omitted_users
-    from sora.migration.maildir.staged_copy import remove_private_folders
     from sora.migration.safe_files import PathUnreadable
 
     if everybody is bool(users):
@@ -97,7 +97,7 @@ def migrate_dovecot(
     configuration = invocation.load_configuration()
     plan = _make_plan(configuration.list_backend_names(), backend, back=back, despite=despite, dry_run=dry_run)
     remove_private_folders(staging)
-    source = dovecot.Dovecot(dovecot_config)
+    source = doveadm.Dovecot(dovecot_config)
     try:
         user_names = source.list_users() if everybody else users
     except PathUnreadable as error:
@@ -137,7 +137,7 @@ def _make_plan(
     backends: Collection[str], backend: str | None, *, back: bool, despite: bool, dry_run: bool
 ) -> "MovePlan | None":
     """Return the plan for a switch to another server, or None without `--switch-to`. Raises `click.UsageError`."""
-    from sora.migration.maildir.moves import MovePlan
+    from sora.migration.dovecot.moves import MovePlan
 
     if backend is None:
         if back or despite:

@@ -6,9 +6,9 @@ from types import SimpleNamespace
 from typing import Any
 
 from sora.mail.account_report import AccountReport
+from sora.migration.dovecot.doveadm import DovecotMailLocation
+from sora.migration.dovecot.survey import DovecotSurvey
 from sora.migration.maildir import import_account
-from sora.migration.maildir.dovecot import DovecotMailLocation
-from sora.migration.maildir.dovecot_survey import DovecotSurvey
 from sora.migration.maildir.import_options import ImportOptions
 from sora.migration.maildir.move_record import DovecotMoveRecord, write_move_record
 from sora.migration.maildir.state_database import FILE_NAME

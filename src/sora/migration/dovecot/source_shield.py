@@ -31,7 +31,7 @@ from typing import Final
 import attrs
 
 from sora.mail.account_report import format_path
-from sora.migration.maildir.staged_copy import open_private_folder
+from sora.migration.dovecot.staged_copy import open_private_folder
 from sora.migration.maildir.writing import write_file
 from sora.migration.safe_files import CONTROL_FILE_MAX, PathUnreadable
 from sora.storage.disk.root_access import FileOwner, act_as, read_file_safely

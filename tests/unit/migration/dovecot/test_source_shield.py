@@ -6,7 +6,7 @@ from pathlib import Path
 import attrs
 from twisted.trial.unittest import SynchronousTestCase
 
-from sora.migration.maildir.source_shield import SourceShield
+from sora.migration.dovecot.source_shield import SourceShield
 from sora.migration.safe_files import PathUnreadable
 from sora.storage.disk.root_access import FileOwner
 from tests.support.needs import require

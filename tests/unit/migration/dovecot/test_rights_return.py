@@ -4,11 +4,11 @@ from types import SimpleNamespace
 from typing import Any
 
 from sora.mail.account_report import AccountReport
-from sora.migration.maildir.dovecot import DoveadmLacksCommand, DovecotMailLocation
-from sora.migration.maildir.dovecot_config import DovecotNamespaces
-from sora.migration.maildir.dovecot_survey import DovecotSurvey
+from sora.migration.dovecot.config import DovecotNamespaces
+from sora.migration.dovecot.doveadm import DoveadmLacksCommand, DovecotMailLocation
+from sora.migration.dovecot.rights_return import RightsReturn
+from sora.migration.dovecot.survey import DovecotSurvey
 from sora.migration.maildir.move_record import DovecotMoveRecord, write_move_record
-from sora.migration.maildir.rights_return import RightsReturn
 from sora.migration.safe_files import PathUnreadable
 from sora.migration.settings_merge import SettingsMerge
 from tests.unit.migration.maildir.account import ANN

@@ -7,9 +7,9 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.mail.account_report import AccountReport
-from sora.migration.maildir.dovecot import Dovecot, DovecotMailLocation
-from sora.migration.maildir.dovecot_scripts import DovecotScripts
-from sora.migration.maildir.dovecot_survey import DovecotSurvey
+from sora.migration.dovecot.doveadm import Dovecot, DovecotMailLocation
+from sora.migration.dovecot.scripts import DovecotScripts
+from sora.migration.dovecot.survey import DovecotSurvey
 from sora.migration.maildir.folder_names import FolderLayout
 from sora.migration.safe_files import PathUnreadable
 

@@ -17,9 +17,11 @@ from sora.mail.account_report import AccountReport
 from sora.mail.address_directory import provide_account
 from sora.mail.storing.importing import ExportedMessage, MailboxExporter
 from sora.migration.bulk_run import BulkRun
-from sora.migration.maildir.dovecot import Dovecot, DovecotMailLocation
-from sora.migration.maildir.dovecot_scripts import DovecotScripts
-from sora.migration.maildir.dovecot_survey import DovecotSurvey
+from sora.migration.dovecot.doveadm import Dovecot, DovecotMailLocation
+from sora.migration.dovecot.rights_return import RightsReturn
+from sora.migration.dovecot.scripts import DovecotScripts
+from sora.migration.dovecot.staged_copy import adopt_return_copy, make_return_copy
+from sora.migration.dovecot.survey import DovecotSurvey
 from sora.migration.maildir.export_account import export_maildir, name_forward, translate_scripts
 from sora.migration.maildir.export_mailbox import ExportOptions
 from sora.migration.maildir.import_account import import_maildir
@@ -29,8 +31,6 @@ from sora.migration.maildir.import_rights import format_right_settings, read_loc
 from sora.migration.maildir.import_scripts import AccountScripts, ScriptImport, read_account_scripts
 from sora.migration.maildir.move_record import find_move_record
 from sora.migration.maildir.recorded_messages import use_state
-from sora.migration.maildir.rights_return import RightsReturn
-from sora.migration.maildir.staged_copy import adopt_return_copy, make_return_copy
 from sora.migration.maildir.state_database import ImportedMessage, MaildirStateDatabase, MessageToRecord, has_mailboxes
 from sora.migration.safe_files import PathUnreadable
 from sora.migration.settings_merge import SUBSCRIBED, ImportedSetting, SettingsMerge

@@ -18,11 +18,11 @@ import attrs
 
 from sora.mail.account_report import AccountReport
 from sora.mail.import_balance import OmissionReason
+from sora.migration.dovecot.config import DovecotNamespaces
+from sora.migration.dovecot.doveadm import DoveadmLacksCommand, Dovecot, DovecotMailLocation
+from sora.migration.dovecot.scripts import DovecotScripts
 from sora.migration.import_root import open_root
 from sora.migration.mailbox_patterns import is_excluded
-from sora.migration.maildir.dovecot import DoveadmLacksCommand, Dovecot, DovecotMailLocation
-from sora.migration.maildir.dovecot_config import DovecotNamespaces
-from sora.migration.maildir.dovecot_scripts import DovecotScripts
 from sora.migration.maildir.folder_names import FolderLayout
 from sora.migration.maildir.folders import MaildirFolder, find_mailboxes
 from sora.migration.maildir.script_translation import ForeignNaming

@@ -5,12 +5,12 @@ from types import SimpleNamespace
 from typing import Any
 
 from sora.mail.account_report import AccountReport
-from sora.migration.maildir.dovecot import DovecotMailLocation
-from sora.migration.maildir.dovecot_config import DovecotNamespaces
-from sora.migration.maildir.dovecot_scripts import DovecotScripts
+from sora.migration.dovecot.config import DovecotNamespaces
+from sora.migration.dovecot.doveadm import DovecotMailLocation
+from sora.migration.dovecot.move_directions import MoveToDovecot, MoveTools
+from sora.migration.dovecot.moves import AccountMoves, MovePlan
+from sora.migration.dovecot.scripts import DovecotScripts
 from sora.migration.maildir.import_options import ImportOptions
-from sora.migration.maildir.move_directions import MoveToDovecot, MoveTools
-from sora.migration.maildir.moves import AccountMoves, MovePlan
 from sora.migration.maildir.state_database import FILE_NAME, MaildirStateDatabase
 from sora.migration.safe_files import PathUnreadable
 from tests.integration.admin.dovecot_maildir import mail

@@ -16,7 +16,7 @@ from twisted.internet.defer import CancelledError
 
 from sora import aio
 from sora.core.errors import SoraError
-from sora.migration.maildir.move_directions import MoveFailed, MoveToDovecot, MoveTools, MoveToSora
+from sora.migration.dovecot.move_directions import MoveFailed, MoveToDovecot, MoveTools, MoveToSora
 from sora.migration.safe_files import PathUnreadable
 from sora.storage.interfaces.accounts import AccountRow
 

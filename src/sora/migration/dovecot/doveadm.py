@@ -19,17 +19,15 @@ import attrs
 
 from sora.core.mailbox.names import INBOX
 from sora.mail.account_report import format_path
-from sora.migration.maildir import uidlist
-from sora.migration.maildir.dovecot_config import (
+from sora.migration.dovecot.config import (
     DovecotNamespaces,
     DovecotSection,
     merge_namespaces,
     parse_sections,
     parse_settings,
 )
-from sora.migration.maildir.folder_names import FolderLayout
-from sora.migration.maildir.mbox_twins import GUID_FIELDS, may_be_mbox, refuse_unequal_twins
-from sora.migration.maildir.source_shield import (
+from sora.migration.dovecot.mbox_twins import GUID_FIELDS, may_be_mbox, refuse_unequal_twins
+from sora.migration.dovecot.source_shield import (
     NO_WORKERS,
     SourceShield,
     format_copy_location,
@@ -37,7 +35,9 @@ from sora.migration.maildir.source_shield import (
     is_newer_dovecot,
     refuse_outranking_sections,
 )
-from sora.migration.maildir.staged_copy import discard_inbox, has_record, lock_copy
+from sora.migration.dovecot.staged_copy import discard_inbox, has_record, lock_copy
+from sora.migration.maildir import uidlist
+from sora.migration.maildir.folder_names import FolderLayout
 from sora.migration.safe_files import PathUnreadable
 from sora.storage.disk.root_access import FileOwner, act_as
 

@@ -7,7 +7,7 @@ import os
 import re
 from collections.abc import Mapping
 
-from sora.migration.maildir.dovecot import DoveadmLacksCommand, DoveadmRefusesData, Dovecot
+from sora.migration.dovecot.doveadm import DoveadmLacksCommand, DoveadmRefusesData, Dovecot
 
 
 class DovecotScripts:

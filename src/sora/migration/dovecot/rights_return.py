@@ -11,9 +11,9 @@ import attrs
 from sora.core.ids import AccountId, MailboxId
 from sora.mail.account_report import AccountReport
 from sora.migration.bulk_run import BulkRun
+from sora.migration.dovecot.doveadm import DoveadmLacksCommand
+from sora.migration.dovecot.survey import DovecotSurvey
 from sora.migration.maildir import acl_file
-from sora.migration.maildir.dovecot import DoveadmLacksCommand
-from sora.migration.maildir.dovecot_survey import DovecotSurvey
 from sora.migration.maildir.import_rights import (
     RightsByKey,
     find_grantee,

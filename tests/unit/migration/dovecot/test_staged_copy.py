@@ -6,7 +6,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from sora.migration.maildir.staged_copy import adopt_return_copy, lock_copy, make_return_copy, remove_private_folders
+from sora.migration.dovecot.staged_copy import adopt_return_copy, lock_copy, make_return_copy, remove_private_folders
 
 
 class StagedCopyTests(SynchronousTestCase):

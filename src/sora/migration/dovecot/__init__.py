@@ -1,0 +1,1 @@
+"""Copies and moves users between the Dovecot on this host and sora, through `doveadm`."""
