@@ -55,6 +55,16 @@ class MasterTests(LoginTestCase):
         self.assertEqual(self.uses(), uses)
         self.assertEqual(self.successResultOf(self.sign_in()).actor, USER)
 
+    def test_master_that_is_replaced_while_its_password_is_checked_is_refused(self) -> None:
+        self.hashing.held = True
+        opening = self.open()
+        self.successResultOf(self.store.masters.remove("admin"))
+        self.add_master(password="another")
+        self.authenticator.count_account_change()
+        self.hashing.held = False
+        self.hashing.release()
+        self.failureResultOf(opening, AuthenticationFailed)
+
     def test_repeated_logins_of_a_master_user_hash_the_password_only_once(self) -> None:
         self.cache.ttl = None
         for _ in range(4):

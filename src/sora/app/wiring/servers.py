@@ -10,7 +10,7 @@ import attrs
 from twisted.python.threadpool import ThreadPool
 
 from sora import __version__, aio
-from sora.app.missed_endings import MissedEndingsCheck
+from sora.app.ended_sign_ins import EndedSignInsCheck
 from sora.app.wiring.autoconfig import find_jmap_session
 from sora.app.wiring.listener_group import verifies_for_others
 from sora.app.wiring.proxy_listeners import ProxyListeners
@@ -95,7 +95,7 @@ class MailListeners(ProxyListeners):
         super().__init__(configuration, reactor, sockets=sockets)
         self.services = services
         self._threads = ThreadPool(0, 1, name="hashes")
-        self._missed_endings = MissedEndingsCheck(store.accounts, self.find_factories, reactor)
+        self._ended_sign_ins = EndedSignInsCheck(store.accounts, store.masters, self.find_factories, reactor)
         self._unsubscribe = store.feed.subscribe_to_all(self._handle_change, urgency=FeedUrgency.NEVER)
         self._mailbox_states = services.mailbox_states
         self.assigned_accounts = AssignedAccounts(services.login_account_cache.find_login_account, reactor)
@@ -190,7 +190,7 @@ class MailListeners(ProxyListeners):
         await super().stop()
         self._inbox_locks.stop()
         self._unsubscribe()
-        self._missed_endings.cancel()
+        self._ended_sign_ins.cancel()
         if self.services.event_recorder is not None:
             self.services.event_recorder.stop()
         await self._mailbox_states.stop()
@@ -207,7 +207,7 @@ class MailListeners(ProxyListeners):
                 self._forget_sign_ins(None)
                 if self.services.store.feed.is_connected:
                     self._recheck_assigned_accounts()
-                    self._missed_endings.start(has_cells=self.cell_routes is not None)
+                    self._ended_sign_ins.check_all(has_cells=self.cell_routes is not None)
                 self.services.forget_descriptions(None)
             case SignInsEnded(account) | AccountLeftCell(account) | PasswordRevoked(account):
                 self._forget_sign_ins(account)
@@ -221,6 +221,7 @@ class MailListeners(ProxyListeners):
             case ManyAccountsChanged():
                 # The database may have begun to wait, and cached sign-ins would not pass its gate.
                 self._forget_sign_ins(None)
+                self._ended_sign_ins.check_masters()
             case SearchTextChanged(mailbox, uid):
                 self.services.searcher.forget_text(mailbox, uid)
             case DescriptionsChanged(mailbox):

@@ -30,6 +30,10 @@ class MasterUser(NewMaster):
 
     id: int
 
+    def covers(self, address: str) -> bool:
+        """Tell whether the master may open the account with a primary address."""
+        return not self.domains or address.rpartition("@")[2] in self.domains
+
 
 @attrs.frozen(kw_only=True)
 class MasterRow:
@@ -65,7 +69,10 @@ class PastMasterUse:
 
 
 class MasterStore(Protocol):
-    """Masters and the log of their sign-ins. Names are in lower case."""
+    """Masters and the log of their sign-ins. Names are in lower case.
+
+    `ManyAccountsChanged` announces that a master has lost rights.
+    """
 
     def find(self, name: str) -> "Deferred[MasterUser | None]":
         """Return the master with a name, or None."""
