@@ -5,7 +5,6 @@ import json
 from pathlib import Path
 from typing import Any
 
-from sora.auth import login_account_cache
 from sora.net import dns_client
 from tests.integration.serving import ANNA, HOST, PASSWORD
 from tests.integration.webmail import admin_page_user, webmail_user
@@ -286,8 +285,6 @@ class FormTests(AdminPageTests):
 
     @long_test
     async def test_forms_of_the_webmail_report_the_state_of_the_server(self) -> None:
-        # The page signs in with its new password at once, and could overtake the notice that clears this cache.
-        self.patch(login_account_cache, "CACHE_TTL", 0.0)
 
         def visit(admin: AdminPageUser) -> None:
             admin.manage("POST", "/accounts", {"email": BEN})

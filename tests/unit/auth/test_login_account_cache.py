@@ -15,14 +15,18 @@ ANN, ALIAS, BOB = "ann@example.org", "a@example.org", "bob@example.org"
 class LoginAccountCacheTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
-        self.hears = True
+        self.hears, self.mark = True, 0
         self.asked: list[str] = []
         self.answers: list[Deferred[LoginAccount | None]] = []
         self.lasts = 10**9
         accounts = BlockingStore(self.clock).accounts
         self.patch(accounts, "find_login_account", self.read)
         self.known = LoginAccountCache(
-            accounts, clock=self.clock.seconds, is_feed_current=lambda: self.hears, size_max=2
+            accounts,
+            clock=self.clock.seconds,
+            is_feed_current=lambda: self.hears,
+            read_mark=lambda: self.mark,
+            size_max=2,
         )
 
     def read(self, address: str) -> "Deferred[LoginAccount | None]":
@@ -47,6 +51,11 @@ class LoginAccountCacheTests(SynchronousTestCase):
     def test_account_from_a_database_that_may_be_outdated_is_not_cached(self) -> None:
         self.answers.append(succeed(LoginAccount(AccountId(1), ANN, AccountStatus.ACTIVE, (), is_unreviewed=True)))
         self.successResultOf(self.known.find_login_account(ANN))
+        self.assertEqual(self.collect_lookups(ANN, ANN), [ANN])
+
+    def test_change_by_this_node_ends_an_entry_before_its_notice_arrives(self) -> None:
+        self.assertEqual(self.collect_lookups(ANN, ANN), [ANN])
+        self.mark += 1
         self.assertEqual(self.collect_lookups(ANN, ANN), [ANN])
 
     def test_account_lookup_is_cached_until_the_ttl_ends(self) -> None:
