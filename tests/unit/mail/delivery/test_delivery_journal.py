@@ -6,12 +6,14 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial import unittest
 
+from sora.core import errors
 from sora.core.errors import DatabaseUnavailable
-from sora.mail.delivery.delivery_journal import DeliveryJournal, find_queue_id
+from sora.mail.delivery.delivery_journal import DeliveryJournal, describe_failure, find_queue_id
 from sora.mime.describe import make_description
 from sora.mime.envelope import find_author
 from sora.observe import metrics
 from sora.observe.meters import read_value
+from sora.protocols.lmtp.commands import find_codes
 from sora.storage.batched_ledger import BATCH_MAX, STOP_TIMEOUT, WAITING_MAX, BatchedLedger
 from sora.storage.interfaces.deliveries import DeliveryFate, DeliveryQuery, TracedDelivery
 from sora.storage.interfaces.model import NewMailbox
@@ -46,6 +48,25 @@ class AuthorTests(unittest.SynchronousTestCase):
             (b"Sender: d@example.com", ""),
         ):
             self.assertEqual(find_author(make_description(header + b"\r\n\r\nHello\r\n").envelope), author)
+
+
+class FailureTests(unittest.SynchronousTestCase):
+    def test_failure_is_traced_as_what_the_sender_was_told(self) -> None:
+        for error, protocol, fate in (
+            (errors.OverQuota("full"), "LMTP", DeliveryFate.DEFERRED),
+            (errors.LimitReached("too many"), "LMTP", DeliveryFate.DEFERRED),
+            (errors.OverQuotaForGood("full"), "LMTP", DeliveryFate.REFUSED),
+            (errors.OverQuota("full"), "HTTP", DeliveryFate.REFUSED),
+            (errors.Busy("later"), "HTTP", DeliveryFate.DEFERRED),
+        ):
+            self.assertEqual(describe_failure(error, protocol), (fate, str(error)))
+
+    def test_refusals_are_exactly_the_errors_with_a_permanent_lmtp_reply(self) -> None:
+        for kind in vars(errors).values():
+            if isinstance(kind, type) and issubclass(kind, errors.SoraError):
+                error = kind.__new__(kind)
+                is_refused = describe_failure(error, "LMTP")[0] is DeliveryFate.REFUSED
+                self.assertEqual(is_refused, find_codes(error)[0] >= 500, kind)
 
 
 class JournalTests(DeliverCase):
