@@ -35,6 +35,16 @@ class TrialWarningTests(unittest.SynchronousTestCase):
         self.assertIn(f"warning: using the data in {self.state}, not the server of {self.file}", note)
         self.assertIsNone(call.find_config())
 
+    def test_installed_command_ignores_the_trial_of_a_clone(self) -> None:
+        Path("src/sora").mkdir(parents=True)
+        self.assertEqual(read_notes(Invocation()), [f"the configuration file is {self.file}"])
+        self.patch(location, "__file__", str(Path("src/sora/config/location.py").resolve()))
+        self.assertIsNone(location.find_host_file())
+
+    def test_installed_command_ignores_a_trial_outside_a_clone(self) -> None:
+        (self.state / location.DEMO_PASSWORD_FILE).touch()
+        self.assertEqual(location.find_host_file(), self.file)
+
     def test_named_configuration_or_state_gives_no_warning(self) -> None:
         self.assertEqual(read_notes(Invocation(config=self.file)), [])
         self.assertEqual(read_notes(Invocation(state=self.state)), [])
