@@ -121,8 +121,13 @@ async def list_hidden_lists(caller: AdministrationCaller, member: AccountRow) ->
     return [one for one in forwards if one.is_list and not caller.may_open(one.account, one.address)]
 
 
-async def leave_other_cells(caller: AdministrationCaller, leaver: AccountRow, successor: AccountRow | None) -> None:
-    """Take a leaver off the lists of other cells, with one transaction for each list. Failures give a notice."""
+async def leave_other_cells(
+    caller: AdministrationCaller, leaver: AccountRow, successor: AccountRow | None
+) -> list[str]:
+    """Take a leaver off the lists of other cells, and return those that the caller can see.
+
+    Each list has a transaction of its own. Failures give a notice.
+    """
     heir = None if successor is None else ForwardTarget(successor.address, successor.permanent_id)
 
     async def find_lists(services: ApiServices) -> list[tuple[ApiServices, ForwardSummary]]:
@@ -134,12 +139,16 @@ async def leave_other_cells(caller: AdministrationCaller, leaver: AccountRow, su
     async def write(forward: ForwardSummary, deleted: Collection[PermanentId], store: AccountTransaction) -> None:
         await ListMemberEditor(caller, store, deleted).remove_leaver([forward], leaver, heir)
 
+    left_lists = []
     for services, forward in await ask_reachable_cells(caller, find_lists, "lists"):
         try:
             deleted = await find_deleted_members(services, [forward.account])
             scope = AccountChangeScope(lists=[forward.account])
             await services.store.change_accounts(partial(write, forward, deleted), scope)
+            if caller.may_open(forward.account, forward.address):
+                left_lists.append(forward.address)
         except Temporary:
             caller.notices.add(
                 f"lists of another cell could not be changed: let {leaver.address} leave again to retry that"
             )
+    return left_lists

@@ -9,6 +9,7 @@ and with any text as the detail.
 
 import re
 import unicodedata
+from collections.abc import Collection
 from functools import cached_property, lru_cache
 from typing import Final
 
@@ -27,6 +28,8 @@ ADDRESS_MAX: Final = 512
 """Octets without the detail; RFC 5321 says 256, rewritten senders (SRS) are longer."""
 DOMAIN_MAX: Final = 255
 """Characters (RFC 5321 4.5.3.1.2)."""
+NAMES_MAX: Final = 20
+"""Names in one notice, which can become an HTTP header."""
 _CACHED_MAX: Final = 4_096
 """Parsed addresses in the cache, since mail often comes for the same recipients."""
 
@@ -175,3 +178,9 @@ def parse_account_reference(text: str) -> str:
     """Return the canonical form of an account's address or permanent id. Raises `AddressInvalid`."""
     is_id = re.fullmatch(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", text.lower())
     return text.lower() if is_id else str(parse_account_address(text))
+
+
+def format_names(names: Collection[str]) -> str:
+    """Return some addresses or other names for a notice."""
+    others = f" and {len(names) - NAMES_MAX} more" if len(names) > NAMES_MAX else ""
+    return ", ".join(sorted(names)[:NAMES_MAX]) + others

@@ -2,7 +2,7 @@
 
 import contextlib
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import attrs
 
@@ -110,21 +110,25 @@ def _list_sending_members(row: "RecipientRow") -> "Sequence[ForwardTarget]":
 
 
 async def assign_addresses(
-    accounts: "AccountStore", addresses: Sequence[str], give: Callable[[], Awaitable[Any]]
+    give: Callable[[], Awaitable[object]], release: Callable[[], Awaitable[list[str]]]
 ) -> list[str]:
-    """Run `give`, which assigns addresses to an account, and release those that a deleted account still has.
+    """Run `give`, which assigns addresses. If one is taken, run it again after `release`, and return what that returns.
 
-    Returns the new names of the released addresses (see `core.address.find_released_address`). Raises `AccountExists`.
+    `release` takes the addresses from deleted accounts, and returns their new names. Raises `AccountExists`.
     """
     try:
         await give()
     except AccountExists:
-        released = await accounts.release_addresses(addresses)
-        if not released:
+        if not (released := await release()):
             raise
         await give()
         return released
     return []
+
+
+def describe_released_address(name: str) -> str:
+    """Return the sentence that an address was taken from a deleted account, which has this `name` in its place."""
+    return f"{find_released_address(name)} belonged to a deleted account, which is {name} until it is gone for good"
 
 
 async def provide_account(lookup: "AddressLookup", address: str, *, dry_run: bool = False) -> "AccountRow":

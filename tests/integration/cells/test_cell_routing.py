@@ -2,111 +2,27 @@
 
 import http.client
 import imaplib
-import itertools
 import json
 import poplib
-import smtplib
-import socket
 from base64 import b64encode
 from contextlib import closing
 from datetime import UTC, datetime
 from typing import Any
-from urllib.parse import unquote
 
 from sora.admin.move.mover import AccountMover, find_subject
 from sora.admin.move.placement import place_domain
-from sora.administration.parameters import NOTICE_HEADER
 from sora.aio import get_reactor, returns_deferred
-from sora.app.processes import memory_tuning
-from sora.app.single_process import SingleProcessServer
-from sora.config.load import parse_configuration
 from sora.core.errors import Impossible
 from sora.storage.interfaces.deliveries import Delivery, DeliveryFate
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
-from tests.integration.cells.cells import CELL_HOSTS, CellTests
-from tests.integration.serving import RunningServer, in_thread
+from tests.integration.cells.cells import CELL_HOSTS
+from tests.integration.cells.routing_case import ANN, BEN, PASSWORD, RoutingTestCase, exchange, request
+from tests.integration.serving import in_thread
 from tests.support.long import long_test
 from tests.support.waiting import wait_until
 
-ANN, BEN, PASSWORD = "ann@a.example", "ben@b.example", "correct horse battery"
-_PROXIES = {
-    "imap": "imap_proxy",
-    "pop3": "pop3_proxy",
-    "lmtp": "lmtp_proxy",
-    "managesieve": "managesieve_proxy",
-    "http_user_api": "user_api_proxy",
-}
-_LOOKUPS = ("socketmap", "policy", "dovecot_auth")
-_API_KEY = "key-of-the-test"
-_CELL_SETTINGS = 'refresh_interval = "1h"'
-"""Routes change only when a refusal makes a process ask, so that each test meets outdated ones."""
 
-
-class CellRoutingTests(CellTests):
-    timeout = 300
-
-    async def _set_up(self) -> None:
-        await super()._set_up()
-        self.patch(memory_tuning, "freeze_objects", lambda: None)
-        self.numbers = itertools.count()
-        self.nodes: dict[str, SingleProcessServer] = {}
-        self.ports = dict.fromkeys((*_PROXIES, *_LOOKUPS, "http_api"), 0)
-        for cell, host in CELL_HOSTS.items():
-            extras = {"http_user_api": "webmail = true\n", "http_api": f'api_key = "{_API_KEY}"\n'}
-            servers = "".join(
-                f'[servers.{kind}]\naddr = "{host}:{port}"\n{extras.get(kind, "")}' for kind, port in self.ports.items()
-            )
-            node = self.nodes[cell] = await self.start(cell, self.write_node(cell, _CELL_SETTINGS) + servers)
-            assert node.roles.apis is not None
-            api_address: Any = node.roles.apis.listeners["http_api"].bound_address
-            self.ports = {**RunningServer(node).ports, "http_api": api_address.port}
-        await self.cells.directory.place("two", domains=["b.example"])
-        for address in (ANN, BEN):
-            status, _ = await in_thread(self.call_api, "POST", "/accounts", {"email": address, "password": PASSWORD})
-            self.assertEqual(status, 201)
-        self.proxy = await self.start_proxy("proxy")
-
-    async def start(self, name: str, text: str) -> SingleProcessServer:
-        text += "[auth]\nbcrypt_cost = 10\n[local_cache]\nenabled = false\n"
-        configuration = parse_configuration(text).with_state_directory(self.home / f"state-{name}")
-        server = SingleProcessServer(configuration, reactor=get_reactor())
-        self.addCleanup(lambda: server.stopService() if server.running else None)
-        server.startService()
-        await server.ready
-        return server
-
-    async def start_proxy(self, name: str) -> dict[str, int]:
-        servers = "".join(
-            f'[servers.{kind}]\ntype = "{proxy}"\naddr = "127.0.0.1:0"\nremote_port = {self.ports[kind]}\n'
-            for kind, proxy in _PROXIES.items()
-        )
-        return RunningServer(await self.start(name, self.write_cells(_CELL_SETTINGS) + servers)).ports
-
-    def call_api(self, method: str, path: str, body: Any = None, key: str = _API_KEY) -> tuple[int, Any]:
-        with closing(http.client.HTTPConnection("127.0.0.1", self.ports["http_api"], timeout=60)) as connection:
-            return request(connection, method, f"/api/v1{path}", body, {"Authorization": f"Bearer {key}"})[:2]
-
-    def deliver(self, *recipients: str) -> list[int]:
-        """Send one message through the proxy, and return the final reply code of each recipient."""
-        with smtplib.LMTP("127.0.0.1", self.proxy["lmtp"], timeout=60) as client:
-            client.ehlo()
-            client.mail("sender@elsewhere.example")
-            codes = [client.rcpt(recipient)[0] for recipient in recipients]
-            if 250 in codes:
-                client.docmd("DATA")
-                client.send(b"Subject: %d\r\n\r\nhello\r\n.\r\n" % next(self.numbers))
-            return [client.getreply()[0] if code == 250 else code for code in codes]
-
-    def count_messages(self, address: str) -> int:
-        with imaplib.IMAP4("127.0.0.1", self.proxy["imap"], timeout=60) as client:
-            client.login(address, PASSWORD)
-            client.select("INBOX")
-            return len(client.search(None, "TEXT", "hello")[1][0].split())
-
-    def look_up(self, question: str) -> str:
-        data = f"{len(question)}:{question},".encode()
-        return exchange(self.ports["socketmap"], data, b",").partition(":")[2].removesuffix(",").strip()
-
+class CellRoutingTests(RoutingTestCase):
     @long_test
     @returns_deferred
     async def test_terms_are_set_in_the_domains_cell_and_keep_it_there(self) -> None:
@@ -150,11 +66,6 @@ class CellRoutingTests(CellTests):
         with self.assertRaisesRegex(Impossible, "c.example is linked"):
             await place_domain(self.cells, "c.example", "one")
 
-    async def call_ok(self, *call: Any) -> Any:
-        status, answer = await in_thread(self.call_api, *call)
-        self.assertLess(status, 300, answer)
-        return answer
-
     async def read_targets(self, *addresses: str) -> list[list[str]]:
         return [(await self.call_ok("GET", f"/forwards/{address}"))["targets"] for address in addresses]
 
@@ -197,11 +108,7 @@ class CellRoutingTests(CellTests):
 
     def rename_domain(self, former: str, present: str) -> str:
         """Rename a domain, and return the notices."""
-        with closing(http.client.HTTPConnection("127.0.0.1", self.ports["http_api"], timeout=60)) as connection:
-            path, key = f"/api/v1/domains/{former}/rename", {"Authorization": f"Bearer {_API_KEY}"}
-            status, answer, headers = request(connection, "POST", path, {"main_domain": present}, key)
-        self.assertEqual(status, 200, answer)
-        return unquote(headers.get(NOTICE_HEADER, ""))
+        return self.read_notices("POST", f"/domains/{former}/rename", {"main_domain": present})
 
     def read_actions(self, key: str, query: str = "") -> list[str]:
         """Return the actions of the audit log, from pages of one event."""
@@ -362,11 +269,11 @@ class CellRoutingTests(CellTests):
     async def test_joining_a_list_with_the_former_address_of_a_member_in_another_cell_keeps_that_member(self) -> None:
         info, renamed, newest = "info@b.example", "benjamin@b.example", "anna@b.example"
         await self.cells.directory.place("one", domains=["b.example"])
-        for request in (
+        for call in (
             ("PUT", f"/forwards/{info}", {"targets": [BEN]}),
             ("PATCH", f"/profiles/{BEN}", {"aliases": [renamed], "primary": renamed, "removed_aliases": [BEN]}),
         ):
-            self.assertEqual((await in_thread(self.call_api, *request))[0], 200)
+            self.assertEqual((await in_thread(self.call_api, *call))[0], 200)
         status, answer = await in_thread(self.call_api, "POST", "/profiles", {"email": BEN, "joined_lists": [info]})
         self.assertEqual(status, 201, answer)
         self.assertEqual((await in_thread(self.call_api, "GET", f"/forwards/{info}"))[1]["targets"], [renamed, BEN])
@@ -398,23 +305,3 @@ class CellRoutingTests(CellTests):
 
 def encode_plain(address: str) -> bytes:
     return b64encode(f"\0{address}\0{PASSWORD}".encode())
-
-
-def exchange(port: int, data: bytes, end: bytes) -> str:
-    """Send data, and return the answer up to a text or the end of the connection."""
-    answer = b""
-    with socket.create_connection(("127.0.0.1", port), timeout=60) as connection:
-        connection.sendall(data)
-        while end not in answer and (piece := connection.recv(65_536)):
-            answer += piece
-    return answer.decode()
-
-
-def request(
-    connection: http.client.HTTPConnection, method: str, path: str, body: Any = None, headers: Any = None
-) -> tuple[int, Any, Any]:
-    content = None if body is None else json.dumps(body)
-    connection.request(method, path, content, {"Content-Type": "application/json", **(headers or {})})
-    answer = connection.getresponse()
-    data = answer.read()
-    return answer.status, json.loads(data) if "json" in answer.headers.get("Content-Type", "") else data, answer.headers

@@ -387,9 +387,10 @@ class LdapDirectoryTests(DirectoryCase):
             services=SimpleNamespace(store=self.attached, storage=SimpleNamespace(user_directory=self.users)),
             find_account=lambda name, **_: self.accounts.read_account(name),
             is_provider=True,
+            notices=set(),
         )
         self.patch(account_operations, "make_account_answer", lambda _, row: row.status)
-        activation = account_operations.UpdateAccount(email=BEN, status=AccountStatus.ACTIVE)
+        activation = account_operations.UpdateAccount(email=BEN, status=account_operations.Usable.ACTIVE)
         self.slapd.change(dn, **DISABLED)
         await self.sync()
         await self.assertFailure(aio.start(account_operations.update_account(caller, activation)), Impossible)
@@ -762,7 +763,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.slapd.change(dn, **DISABLED)
         self.assertEqual([(await self.sync(is_dry=is_dry)).left for is_dry in (True, False, False)], [1, 1, 0])
         events = await self.attached.audit_trail.list_events(AuditQuery(email=BEN), limit=9)
-        self.assertEqual([(one.action, one.who) for one in events], [("leave account", "user directory")])
+        self.assertEqual([one.action for one in events if one.who == "user directory"], ["end rights", "leave account"])
         self.slapd.change(dn, shadowExpire=[])
         await self.sync()
         opened = [await self.sign_in(BEN, password) is not None for password in (phone, own, "ben's wörd")]
@@ -833,13 +834,45 @@ class LdapDirectoryTests(DirectoryCase):
             self.assertIs((await self.accounts.read_account(BEN)).state, AccountState.TEAM)
         self.assertIsNone(await self.sign_in(BEN, "ben's wörd"))
 
-    async def test_local_account_of_a_person_is_still_reported_after_that_person_is_disabled(self) -> None:
+    async def test_local_account_is_suspended_once_when_its_person_is_disabled(self) -> None:
         dn = self.add_person("anna")
         await self.attach(self.make_text())
         await self.sync()
         self.slapd.change(dn, **DISABLED)
+        for is_dry, status in ((True, AccountStatus.ACTIVE), (False, AccountStatus.SUSPENDED)):
+            report = await self.sync(is_dry=is_dry, force=True)
+            self.assertEqual((report.suspended, (await self.accounts.read_account(ANNA)).status), (1, status))
+        await self.accounts.set_status(self.account, AccountStatus.ACTIVE)
+        report = await self.sync()
+        self.assertEqual((report.suspended, report.problems), (0, []))
+
+    async def test_local_account_is_suspended_although_the_filter_hides_its_disabled_person(self) -> None:
+        dn = self.add_person("anna")
+        await self.attach(self.make_text(filter="(&(uid=*)(!(shadowExpire=1)))"))
+        await self.sync()
+        self.slapd.change(dn, **DISABLED)
+        await self.sync()
+        self.assertIs((await self.accounts.read_account(ANNA)).status, AccountStatus.SUSPENDED)
+
+    async def test_local_account_of_a_missing_person_is_reported_until_a_forced_sync(self) -> None:
+        dn = self.add_person("anna")
+        await self.attach(self.make_text())
+        await self.sync()
+        self.slapd.admin.delete_s(dn)
         counts = [len((await self.sync(force=force)).problems) for force in (False, False, True, False)]
         self.assertEqual(counts, [1, 1, 0, 0])
+        self.assertIs((await self.accounts.read_account(ANNA)).status, AccountStatus.ACTIVE)
+
+    async def test_leaving_by_the_directory_records_what_it_ends(self) -> None:
+        dn = self.add_person("ben")
+        await self.attach(self.make_text("create_all = true"))
+        await self.sync()
+        await self.add_phone(BEN)
+        await self.store.administrators.set_rights((await self.accounts.read_account(BEN)).id, None)
+        self.slapd.change(dn, **DISABLED)
+        await self.sync()
+        [record] = self.sql("SELECT who, detail FROM audit_events WHERE action = 'end rights'")
+        self.assertEqual(record, ("user directory", "app passwords (1); administration of everything"))
 
     async def test_sync_names_a_newcomer_whose_address_another_account_has(self) -> None:
         await self.attach(self.make_text())

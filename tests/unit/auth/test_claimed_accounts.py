@@ -59,7 +59,9 @@ class ClaimTests(LoginTestCase):
         self.clock.advance(100)
         self.successResultOf(self.store.accounts.set_status(self.account, AccountStatus.DELETED))
         create = partial(self.store.accounts.create, USER, None, ())
-        self.successResultOf(aio.start(assign_addresses(self.store.accounts, [USER], create)))
+        self.successResultOf(
+            aio.start(assign_addresses(create, partial(self.store.accounts.release_addresses, [USER])))
+        )
         self.assertIn("when the token was issued", self.find_refusal(issued_before=self.clock.seconds() - 1))
         self.assertEqual(self.find_refusal(subject="newcomer", issued_before=self.clock.seconds() - 1), "")
 

@@ -5,7 +5,7 @@
    with it.
 3. `UserDirectoryLookup`, with `[directory]`, gives a person without an account one.
 4. `StateGate` lets mail and changes wait after a possible restore. `wiring/storage.py` adds it, except for
-   the commands that repair or examine a database.
+   the commands that repair or examine a database. In a cell, a command has `InheritedAliasLookup` below it.
 
 The account store passes every such question to this stack, so no caller can leave a layer out. `ServerServices` adds:
 

@@ -1,6 +1,6 @@
 """The storage interface for links to the people and groups of a user directory."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Final, Protocol
 
 import attrs
@@ -129,7 +129,9 @@ class SyncOutcome:
     referrals: tuple[str, ...] = ()
     """The referrals that are known to hide nobody."""
     local_accounts: tuple[str, ...] = ()
-    """Local accounts that have or had the address of an enabled person. They stay open when that person leaves."""
+    """Open local accounts that have or had the address of an enabled person."""
+    local_people: Mapping[str, str] = attrs.Factory(dict)
+    """The ids of these people, by the address. A filter may hide a disabled person from a search for the address."""
 
     def list_troubles(self, age: float, interval: float) -> list[str]:
         """Return what needs the operator, for a sync that ended `age` seconds ago and is due every `interval`."""

@@ -12,6 +12,8 @@ from sora.storage.interfaces.accounts import AccountChangeScope
 from sora.storage.interfaces.audit_trail import AuditEvent
 from sora.storage.interfaces.mail_store import AccountTransaction, TransactionalStore
 from sora.storage.postgres.accounts.administration import JUST_TAKEN_TEXT, PostgresAccounts
+from sora.storage.postgres.accounts.administrators import PostgresAdministrators
+from sora.storage.postgres.accounts.credentials import PostgresCredentials
 from sora.storage.postgres.accounts.domains import PostgresDomainLinks
 from sora.storage.postgres.accounts.grants import PostgresGrants
 from sora.storage.postgres.accounts.identities import PostgresIdentities
@@ -125,6 +127,8 @@ class AccountsInTransaction(AccountTransaction):
         self._transaction = transaction
         parts = _TransactionClient(database, transaction), policy, trail
         self.accounts = _UncommittedAccounts(*parts)
+        self.administrators = PostgresAdministrators(*parts)
+        self.credentials = PostgresCredentials(*parts)
         self.domains = PostgresDomainLinks(*parts)
         self.grants = PostgresGrants(*parts, self.accounts)
         self.identities = PostgresIdentities(*parts)

@@ -53,3 +53,30 @@ class PurgedMemberTests(CliTestCase):
         self.delete(CY, "--purge")
         self.purge_domain()
         self.assertEqual(self.read_board(), (["cy+board@shop.example", DI], []))
+
+
+class LinkedDomainTests(CliTestCase):
+    def setUp(self) -> None:
+        super().setUp()
+        for address in (ANN, CY):
+            self.create(address)
+        self.run_ok("domains", "link", "firm.example", "shop.example", "--yes")
+        self.run_ok("shared", "create", "--domain", "shop.example", "--mailbox", "Contracts")
+        self.storage.store.sql("UPDATE mailboxes SET messages = 1 WHERE name = 'Contracts'")
+
+    def grant_contracts(self, reader: str) -> None:
+        mailbox = "--domain", "shop.example", "--mailbox", "Contracts"
+        self.run_ok("acl", "grant", *mailbox, "--identifier", reader, "--rights", "read")
+
+    def test_shared_mail_that_a_linked_domain_uses_stops_the_purge_and_its_dry_run(self) -> None:
+        self.grant_contracts(ANN)
+        for option in ("--dry-run", "--yes"):
+            result = self.admin("accounts", "purge-domain", "--domain", "shop.example", option)
+            self.assertEqual((result.exit_code, result.stdout), (1, ""))
+            self.assertIn("people of firm.example still use the shared mailbox Contracts", result.stderr)
+        self.assertIn("active", self.run_ok("accounts", "show", "--email", CY))
+
+    def test_shared_mail_that_only_the_domain_itself_uses_is_purged(self) -> None:
+        self.grant_contracts(CY)
+        said = self.run_ok("accounts", "purge-domain", "--domain", "shop.example", "--yes")
+        self.assertIn("removed the shared mailboxes", said)

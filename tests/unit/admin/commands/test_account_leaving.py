@@ -41,12 +41,14 @@ class LeaveCommandTests(CliTestCase):
         self.assertEqual((result.exit_code, GONE in result.stderr), (0, True))
         self.assertIn(GONE, self.run_ok("accounts", "list", "--search", USER))
 
-    def test_command_for_an_alias_warns_of_the_deleted_account_that_had_it(self) -> None:
+    def test_command_for_an_alias_that_a_deleted_account_had_is_refused(self) -> None:
         self.run_ok("accounts", "delete", "--email", USER, "--yes")
         self.run_ok("accounts", "update", "--email", OTHER, "--add-alias", USER)
-        result = self.admin("accounts", "show", "--email", USER)
-        self.assertEqual(result.exit_code, 0)
-        self.assertRegex(result.stderr, f"{USER} names {OTHER} now; .*deleted-")
+        grant = ("acl", "grant", "--mailbox", "INBOX", "--identifier", "anyone", "--rights", "read")
+        for command in (("accounts", "show"), grant, ("export-maildir", "--path", self.mktemp())):
+            result = self.admin(*command, "--email", USER)
+            self.assertEqual(result.exit_code, 1, command)
+            self.assertRegex(result.output, f"{USER} names {OTHER} now; .*deleted-")
 
     def test_reset_of_second_factors_names_the_app_passwords_that_stay(self) -> None:
         self.assertEqual(self.admin("second-factor", "reset", USER, "--yes").stderr, "")

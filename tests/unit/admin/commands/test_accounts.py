@@ -3,6 +3,8 @@
 import codecs
 import json
 
+from click import testing
+
 from sora.core.quota import QuotaLimits
 from sora.host.setup import host
 from sora.host.setup.postfix_domains import OWN_TRANSPORT
@@ -133,6 +135,16 @@ class AddressTests(CliTestCase):
         refused = self.admin("accounts", "update", "--email", "ann@example.net", "--make-primary")
         self.assertEqual(refused.exit_code, 1)
         self.assertIn("another domain", refused.stderr)
+
+    def test_typed_password_is_followed_by_a_question_about_a_new_domain(self) -> None:
+        self.patch(testing._NamedTextIOWrapper, "isatty", lambda _: True)
+        typed, create = "a long password\n" * 2, ("accounts", "create", "--email")
+        self.run_ok(*create, USER, stdin=typed)
+        self.assertEqual(self.admin(*create, "bob@exmaple.com", stdin=typed + "n\n").exit_code, 1)
+        self.assertNotIn("exmaple", self.run_ok("accounts", "list"))
+        self.run_ok(*create, "bob@example.com", stdin=typed)
+        self.run_ok(*create, "bob@example.net", stdin=typed + "y\n")
+        self.run_ok(*create, "bob@script.example", "--password-stdin", stdin=typed)
 
     def test_catch_all_alias_is_accepted_but_other_patterns_are_refused(self) -> None:
         self.create()

@@ -39,6 +39,35 @@ class DomainLinkOperationTests(ApiTestCase):
         notice = f"these forwards now lead to c.example instead of {B}: {ANN}, bob@c.example"
         self.assertEqual(unquote(answer.headers[NOTICE_HEADER.lower()]), notice)
 
+    def test_rename_is_refused_if_a_forward_would_reach_a_namesake(self) -> None:
+        self.call_ok("PUT", LINK)
+        forward = ForwardRow(targets=(ForwardTarget(f"ann@{B}"),))
+        self.successResultOf(self.store.accounts.set_forward(self.ids[BOB], forward))
+        refusal = self.refused(409, "POST", f"/domains/{B}/rename", {"main_domain": A})["detail"]
+        self.assertIn(f"its mail would reach {ANN}", refusal)
+        self.successResultOf(self.store.accounts.set_forward(self.ids[BOB], None))
+        self.call_ok("POST", f"/domains/{B}/rename", {"main_domain": A})
+
+    def test_domain_is_not_removed_while_a_linked_one_uses_its_group(self) -> None:
+        self.call_ok("PUT", LINK)
+        self.assertEqual(self.call_ok("GET", f"/domains/{B}/removal"), {"obstacle": None})
+        self.call_ok("PUT", f"/groups/{STAFF}/members/{ANN}")
+        self.call_ok("DELETE", f"/accounts/{BOB}?purge=true")
+        self.assertIn(f"people of {A} still use {STAFF}", self.refused(409, "DELETE", f"/domains/{B}")["detail"])
+        self.call_ok("PATCH", f"/organisations/{A}", {"state": "ended"})
+        self.assertIn(f"the group {STAFF}", self.call_ok("DELETE", f"/domains/{B}")["removed"])
+
+    def test_domain_with_only_aliases_of_ended_customers_is_not_served(self) -> None:
+        def is_served() -> bool:
+            return bool(self.successResultOf(self.store.accounts.has_domain("brand.example")))
+
+        self.call_ok("PUT", "/default-owner", {"is_customer": True})
+        for name, account in (("ann", ANN), ("bob", BOB)):
+            self.successResultOf(self.store.accounts.add_alias(self.ids[account], f"{name}@brand.example"))
+        for domain, state, expected in ((A, "ended", True), (B, "ended", False), (A, "locked", True)):
+            self.call_ok("PATCH", f"/organisations/{domain}", {"state": state})
+            self.assertEqual(is_served(), expected, (domain, state))
+
     def test_list_names_a_group_of_another_domain_only_after_a_link(self) -> None:
         self.refused(409, "PUT", f"/forwards/all@{A}", {"targets": [STAFF]})
         self.assertEqual(self.call_ok("PUT", LINK), {"domains": [A, B]})

@@ -102,10 +102,12 @@ class LeavingTests(LeavingCase):
         self.call_ok("DELETE", f"/accounts/{LEA}")
         self.assertEqual(self.call_ok("POST", f"/accounts/{LEA}/restore")["state"], "left")
 
-    def test_alias_that_a_deleted_account_had_is_named_with_a_notice(self) -> None:
+    def test_alias_that_a_deleted_account_had_is_refused_but_can_be_removed(self) -> None:
         self.call_ok("DELETE", f"/accounts/{LEA}")
         self.call_ok("PUT", f"/accounts/{SAM}/aliases/{LEA}")
-        self.assertIn(f"names {SAM} now", self.call("GET", f"/accounts/{LEA}").headers["sora-notice"])
+        for path in (f"/accounts/{LEA}", f"/accounts/{LEA}/messages", f"/profiles/{LEA}"):
+            self.assertRegex(self.refused(409, "GET", path)["detail"], f"names {SAM} now; .*deleted-")
+        self.assertEqual(self.call_ok("DELETE", f"/accounts/{SAM}/aliases/{LEA}")["aliases"], [])
 
     def test_only_scripts_that_send_mail_are_retired(self) -> None:
         scripts, account = self.store.scripts, self.lea["account_id"]

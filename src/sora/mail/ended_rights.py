@@ -1,0 +1,112 @@
+"""What a leaving has ended for good, for its summary and its audit record."""
+
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import attrs
+
+from sora.core.address import format_names
+from sora.core.ids import AccountId
+from sora.core.rights import format_rights
+from sora.storage.interfaces.accounts import AccountRow, CredentialKind
+from sora.storage.interfaces.audit_trail import AuditEvent, RecordedOperation
+from sora.storage.interfaces.mail_store import AccountTransaction
+
+
+@attrs.frozen
+class FolderRight:
+    """The rights of a person in a folder of another account."""
+
+    owner: str
+    mailbox: str
+    rights: str
+
+
+@attrs.frozen(kw_only=True)
+class PersonalRights:
+    """What a person has and can lose by leaving. The fields have the names of the audit record's values."""
+
+    app_passwords: tuple[int, ...] = ()
+    """Their ids."""
+    forwarded_to: tuple[str, ...] = ()
+    filters: tuple[str, ...] = ()
+    """The names of scripts. A leaving turns off and renames those that send mail on."""
+    lists: tuple[str, ...] = ()
+    groups: tuple[str, ...] = ()
+    teams: tuple[str, ...] = ()
+    sent_as: tuple[str, ...] = ()
+    """The other accounts as which the person may send, except teams."""
+    folders: tuple[FolderRight, ...] = ()
+    """Rights in the folders of others, except those of teams."""
+    administered: tuple[str, ...] = ()
+    """The domains of an administrator; `*`: everything."""
+
+    def subtract(self, kept: "PersonalRights") -> "PersonalRights":
+        """Return what is here and not in `kept`."""
+        others = {name: set(values) for name, values in attrs.asdict(kept, recurse=False).items()}
+        return PersonalRights(
+            **{name: tuple(one for one in getattr(self, name) if one not in others[name]) for name in others}
+        )
+
+    def describe(self) -> str:
+        """Return an enumeration for people; an empty text if there is nothing."""
+        named = {
+            "the forward to": self.forwarded_to,
+            "the filter": self.filters,
+            "membership of": (*self.lists, *self.groups, *self.teams),
+            "sending as": self.sent_as,
+            "rights in folders of": tuple(dict.fromkeys(one.owner for one in self.folders)),
+            "administration of": tuple("everything" if one == "*" else one for one in self.administered),
+        }
+        parts = [f"app passwords ({len(self.app_passwords)})"] if self.app_passwords else []
+        parts += [f"{text} {format_names(names)}" for text, names in named.items() if names]
+        return "; ".join(parts)
+
+    def make_event(self, leaving: AuditEvent, successor: str | None = None) -> AuditEvent:
+        """Return the record that these rights have ended by `leaving`. `successor` has got the places in the lists."""
+        values: dict[str, Any] = {name: list(value) for name, value in attrs.asdict(self).items() if value}
+        if successor is not None and self.lists:
+            values["successor"] = successor
+        operation = RecordedOperation("end_rights", values, leaving.status)
+        return attrs.evolve(leaving, action="end rights", detail=self.describe(), operations=[operation])
+
+
+async def track_ended_rights(
+    store: AccountTransaction,
+    row: AccountRow,
+    change: Callable[[], Awaitable[None]],
+    *,
+    may_name: Callable[[AccountId, str], bool] = lambda *_: True,
+) -> PersonalRights:
+    """Run a change, and return what a person has lost by it. `may_name` says which other accounts may appear."""
+    before = await _read_rights(store, row, may_name)
+    await change()
+    return before.subtract(await _read_rights(store, row, may_name))
+
+
+async def _read_rights(
+    store: AccountTransaction, row: AccountRow, may_name: Callable[[AccountId, str], bool]
+) -> PersonalRights:
+    credentials = await store.credentials.list_credentials(row.id)
+    forward = await store.accounts.find_forward(row.id)
+    lists = await store.accounts.list_forwards_to(row.permanent_id)
+    sending = [
+        one for one in await store.sending_rights.list_received_rights(row.id) if may_name(one.owner, one.owner_address)
+    ]
+    teams = dict.fromkeys(one.owner_address for one in sending if one.is_member)
+    administrator = await store.administrators.find(row.id)
+    return PersonalRights(
+        app_passwords=tuple(one.id for one in credentials if one.kind is CredentialKind.APP),
+        forwarded_to=() if forward is None else tuple(target.address for target in forward.targets),
+        filters=tuple(one.name for one in await store.scripts.list_script_rows(row.id)),
+        lists=tuple(one.address for one in lists if may_name(one.account, one.address)),
+        groups=tuple(name for name in await store.grants.list_memberships(row.id) if may_name(row.id, name)),
+        teams=tuple(teams),
+        sent_as=tuple(dict.fromkeys(one.owner_address for one in sending if not one.is_member)),
+        folders=tuple(
+            FolderRight(one.owner_address, one.mailbox, format_rights(one.grant.rights))
+            for one in await store.grants.list_received_shares(row.id)
+            if not one.grant.negative and one.owner_address not in teams and may_name(one.owner, one.owner_address)
+        ),
+        administered=() if administrator is None else administrator.domains or ("*",),
+    )
