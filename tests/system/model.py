@@ -52,6 +52,8 @@ class Person:
     mail: ModelAccount = attrs.field(factory=_make_default_mailboxes)
     readers: dict[ModelMailbox, set[str]] = attrs.field(factory=dict)
     """The names of the people and groups that may read a mailbox."""
+    heir: str | None = None
+    """The successor who may read all mailboxes until this leaver returns."""
     senders: set[str] = attrs.field(factory=set)
     """The names of the people and groups that may send as this person."""
     subscribers: dict[ModelMailbox, dict[str, bool | None]] = attrs.field(factory=dict)
@@ -182,7 +184,8 @@ class SystemModel:
             (owner, name)
             for owner in self.list_present()
             for name, mailbox in owner.mail.mailboxes.items()
-            if owner is not reader and owner.cell == reader.cell and names & owner.readers.get(mailbox, set())
+            if owner is not reader and owner.cell == reader.cell
+            if owner.heir == reader.name or names & owner.readers.get(mailbox, set())
         ]
 
     def list_represented(self, sender: Person) -> list[Person]:

@@ -12,22 +12,28 @@ from tests.system.run import shrink_steps
 
 
 class SeedTests(unittest.SynchronousTestCase):
-    def assert_no_findings(self, *seeds: str, step_count: int) -> None:
-        """Take the first steps of some seeds."""
+    def assert_no_findings(self, *seeds: str, steps: str) -> None:
+        """Take steps of some seeds. `steps` is the option that chooses them."""
         require("cc", "python-ldap", "slapd", "openssl")
-        command = [sys.executable, "-m", "tests.system", *seeds, f"--steps={step_count}", "--shrink=0"]
+        command = [sys.executable, "-m", "tests.system", *seeds, steps, "--shrink=0"]
         done = subprocess.run(command, cwd=CHECKOUT, capture_output=True, text=True, timeout=1_200, check=False)
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
 
     @long_test
     def test_short_seed_with_a_single_process_finds_nothing(self) -> None:
         """It has sealing, a filter, a list and a kill."""
-        self.assert_no_findings("42", step_count=15)
+        self.assert_no_findings("42", steps="--steps=15")
 
     @long_test
     def test_two_short_seeds_find_nothing(self) -> None:
         """One has workers, sealing and a kill; the other has two cells, a user directory and word indexes."""
-        self.assert_no_findings("4", "21", step_count=25)
+        self.assert_no_findings("4", "21", steps="--steps=25")
+
+    @long_test
+    def test_leavings_returns_and_restores_find_nothing(self) -> None:
+        """The second seed has two cells."""
+        self.assert_no_findings("22", steps="--only=1,2,3,4,9,11")
+        self.assert_no_findings("3", steps="--only=1,2,3,4,51,74,82,119")
 
 
 class ShrinkingTests(unittest.SynchronousTestCase):

@@ -171,6 +171,17 @@ def _can_be_restored(person: Person) -> bool:
     return person.is_deleted and bool(person.addresses) and not person.has_lost_address
 
 
+@step(0.7)
+def undo_deletion(world: World) -> None:
+    """An account is deleted by mistake, and comes back as it was, also if it was suspended."""
+    person = world.pick_person(lambda one: is_local(one) and OUTSIDE not in one.targets)
+    if world.chance(60):
+        set_suspension(world, person, is_suspended=True)
+    world.operate(person, "accounts delete --email {email} --confirm", "DELETE /accounts/{email}")
+    world.end_sign_ins(person)
+    undelete_person(world, person)
+
+
 @step(2)
 def restore_account(world: World) -> None:
     undelete_person(world, world.pick(one for one in world.model.people.values() if _can_be_restored(one)))
@@ -178,7 +189,7 @@ def restore_account(world: World) -> None:
 
 def undelete_person(world: World, person: Person) -> None:
     world.operate(person, "accounts restore --email {email}", "POST /accounts/{email}/restore")
-    person.deleted_on, person.is_suspended = None, False
+    person.deleted_on = None
 
 
 def set_password(world: World, person: Person) -> None:
