@@ -19,6 +19,8 @@ NO_PERMANENT_ID = PermanentId("")
 
 UID_MAX = 2**32 - 1
 """The largest UID and UIDVALIDITY (RFC 3501 2.3.1.1, nz-number of 32 bits)."""
+LATEST_MODSEQ = ModSeq(2**62)
+"""No change is later, so asking for the changes since it returns only the mailbox."""
 ID_RANGE_BITS = 40
 """Cell n takes its ids from n * 2**40 on. Ids stay below 2**48, because advisory locks use the upper bits."""
 

@@ -4,7 +4,7 @@ import math
 from email import message_from_bytes, policy
 from typing import Any
 
-from sora.sieve import actions
+from sora.sieve import actions, match
 from sora.sieve.actions import (
     DiscardAction,
     FactsUnanswered,
@@ -599,6 +599,25 @@ class EventTests(ScriptTests):
     def test_sieve_envelope_test_is_a_runtime_error_in_an_imapsieve_script(self) -> None:
         test = 'require "envelope"; if envelope "to" "x" { discard; }'
         self.assertIn("there is no envelope", str(self.failure(test, delivery=False)))
+
+
+class LongTextTests(ScriptTests):
+    """Tests see the whole text."""
+
+    requires = "body regex variables fileinto"
+
+    def test_matches_and_regex_find_the_end_of_a_long_text(self) -> None:
+        message = b"Subject: log\r\n\r\n" + b"all is well\r\n" * 90_000 + b"error 42"
+        self.assertTrue(self.holds('body :matches "*error ??"', message))
+        self.assertTrue(self.holds('body :regex "error [0-9]+$"', message))
+
+    def test_regex_that_is_searched_in_pieces_matches_everywhere_and_its_anchors_only_at_the_ends(self) -> None:
+        self.patch(match, "SIEVE_REGEX_CALL_MAX", 1_000)
+        for position in range(1, 400, 7):
+            message = b"Subject: %s42%s!\r\n\r\n" % (b"x" * position, b"y" * (400 - position))
+            script = 'if header :regex "subject" "x([0-9]+)y" { fileinto "${1}"; }'
+            self.assertEqual(self.mailboxes(script, message=message), ["42"])
+            self.assertFalse(self.holds('header :regex "subject" ["^y", "[xy]$"]', message))
 
 
 class BudgetTests(ScriptTests):

@@ -260,6 +260,21 @@ class MailboxTests(FilingCase):
             self.assertEqual(self.flags(name), (1, ()))
         self.assertEqual(self.counts(), {"One": 1, "Two": 1, "INBOX": 1})
 
+    def test_message_keeps_the_keywords_that_its_mailbox_has_or_has_room_for(self) -> None:
+        self.patch(limits, "KEYWORDS_MAX", 2)
+        self.make_mailbox("Box")
+        for words in ('"Known"', '"First", "Second", "known"'):
+            self.script(f'require ["fileinto", "imap4flags"]; addflag [{words}]; fileinto "Box";')
+            self.send(MAIL + words.encode())
+        opened = self.successResultOf(self.store.mailboxes.open(self.owner, "Box", claim_recent=False))
+        self.assertEqual(set(opened.columns.keywords[2]), {"First", "Known"})
+
+    def test_message_with_too_many_keywords_keeps_the_first_ones(self) -> None:
+        self.patch(limits, "KEYWORDS_PER_MESSAGE_MAX", 2)
+        self.script('require "imap4flags"; addflag ["a", "b", "c"];')
+        self.send()
+        self.assertEqual(self.flags("INBOX"), (0, ("a", "b")))
+
     def test_repeated_fileinto_to_one_mailbox_uses_the_last_flags(self) -> None:
         self.make_mailbox("Box")
         self.script(
