@@ -6,7 +6,7 @@ from typing import Any, Final
 import attrs
 
 from sora.config.setting import NestedTable, Setting
-from sora.config.shared_settings import list_shared_settings
+from sora.config.shared_settings import list_shared_settings, make_setting_key
 from sora.storage.interfaces.node_settings import RESTART_TIME, NodeSettings
 
 DIFFERENCE_ADVICE: Final = "give all nodes the same value, and restart those that you have changed"
@@ -30,19 +30,18 @@ def find_differences(nodes: Sequence[NodeSettings], now: float) -> list[SettingD
     """Return the differences between those of some nodes that run. `now` is in seconds since 1970."""
     differences = []
     for name, description in list_shared_settings():
-        compared = [node for node in nodes if node.is_running and name in node.values]
-        values = [node.values[name] for node in compared]
+        key = make_setting_key(name)
+        compared = [node for node in nodes if node.is_running and key in node.values]
+        values = [node.values[key] for node in compared]
         distinct = [value for number, value in enumerate(values) if values.index(value) == number]
         if len(distinct) < 2:
             continue
         groups = [
             f"{_show_value(description, value, distinct)} on "
-            + " and ".join(node.name for node in compared if node.values[name] == value)
+            + " and ".join(node.name for node in compared if node.values[key] == value)
             for value in distinct
         ]
-        is_changing = any(
-            abs(now - node.changed_at[name]) < RESTART_TIME for node in compared if name in node.changed_at
-        )
+        is_changing = any(abs(now - node.changed_at[key]) < RESTART_TIME for node in compared if key in node.changed_at)
         differences.append(SettingDifference(name, f"differs between nodes ({', '.join(groups)})", is_changing))
     return differences
 

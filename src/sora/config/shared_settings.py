@@ -5,13 +5,21 @@ import json
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import attrs
 
 from sora.config.model import Configuration
 from sora.config.secret import Secret, decode_key
 from sora.config.setting import NestedTable, Setting, list_settings
+
+_NEW_DEFAULTS: Final = {"storage.flags_wait_for_disk": "1.6"}
+"""The settings whose default has changed, with the release that has changed it."""
+
+
+def make_setting_key(name: str) -> str:
+    """Return a setting's key in the record of a node. A new default has a new key, so an upgrade is no difference."""
+    return f"{name} since {_NEW_DEFAULTS[name]}" if name in _NEW_DEFAULTS else name
 
 
 def list_shared_settings(
@@ -47,7 +55,7 @@ def read_shared_values(configuration: Configuration) -> dict[str, Any]:
             continue
         value = getattr(section, last)
         is_table = isinstance(description, NestedTable) and not description.many
-        values[name] = (value and "set") if is_table else _encode_value(name, value)
+        values[make_setting_key(name)] = (value and "set") if is_table else _encode_value(name, value)
     return values
 
 

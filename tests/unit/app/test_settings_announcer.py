@@ -19,6 +19,7 @@ from sora.core.errors import DatabaseUnavailable
 from sora.jobs.collect import Collector
 from sora.jobs.retention import DayKeeper, Expirer
 from sora.jobs.worker import BackgroundWorker
+from sora.storage.interfaces.node_settings import NodeSettings
 from sora.storage.postgres.mail.retention import ExpiryResult, MessageAgeLimits
 from tests.support.blocking_store import BlockingStore
 
@@ -66,6 +67,17 @@ class SharedSettingTests(unittest.SynchronousTestCase):
         self.assertRegex(str(difference), r'^cleanup.grace_period differs .*"30d" on a and b, "\w+" on c\)$')
         self.stop_node(new)
         self.assertEqual(self.compare(), [])
+
+    def test_former_default_on_a_node_of_the_previous_release_is_no_difference(self) -> None:
+        old = NodeSettings(id="old", name="old", values={"storage.flags_wait_for_disk": False})
+        self.successResultOf(self.store.node_settings.announce(old, 1, seconds=90, forgets_retired=False))
+        self.start_node("a")
+        self.assertEqual(self.compare(), [])
+        # The old node compares too.
+        self.assertNotIn("storage.flags_wait_for_disk", make_node_settings(configure_node("a")).values)
+        self.start_node("b", "storage.flags_wait_for_disk = false")
+        [difference] = self.compare()
+        self.assertEqual(str(difference), "storage.flags_wait_for_disk differs between nodes (true on a, false on b)")
 
     def test_restarts_in_turn_are_no_alarm_unless_a_node_is_forgotten(self) -> None:
         old, _ = self.start_node("a"), self.start_node("b")
