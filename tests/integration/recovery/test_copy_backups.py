@@ -70,6 +70,14 @@ class CopyBackupsTests(unittest.SynchronousTestCase):
         self.assertEqual((self.list_copied("backups+"), self.list_copied("chunks+")), ({NEW}, {NEW}))
         self.assertTrue(body.samefile(other))
 
+    def test_target_on_a_disk_of_fstab_that_is_not_mounted_is_refused(self) -> None:
+        (self.folder / "usb disk").mkdir()
+        (self.folder / "fstab").write_text(f"/dev/sdz1 {self.folder}/usb\\040disk/ ext4 nofail 0 2\n")
+        code, error = self.copy_backups('LIBMOUNT_FSTAB=fstab "$0" "usb disk/sora" place')
+        self.assertEqual((code, list((self.folder / "usb disk").iterdir())), (1, []))
+        self.assertIn("usb disk is not mounted", error)
+        self.assertEqual(self.copy_backups('LIBMOUNT_FSTAB=fstab "$0" "usb disk 2" place'), (0, ""))
+
     def expire_backup(self) -> None:
         for folder in ("backups+", "chunks+"):
             (self.place / folder / OLD).rename(self.place / folder / NEW)
