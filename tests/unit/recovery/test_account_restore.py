@@ -292,6 +292,21 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.restore()
         self.test_deleted_sieve_script_is_restored_as_inactive()
 
+    def test_messages_that_a_backup_has_brought_back_are_no_longer_offered_as_deleted(self) -> None:
+        for store in (self.backup, self.live):
+            work = self.wait(store.mailboxes.find(self.wait(store.accounts.read_account(ANN)).id, "Work"))
+            self.wait(
+                store.messages.insert([new_message(work.id, message(f"{n}"), internal_date=DATE) for n in range(40)])
+            )
+        account, inbox = self.wait(self.find("INBOX"))
+        self.wait(self.live.messages.insert([new_message(inbox.id, message("later"))]))
+        self.wait(self.live.messages.remove(inbox.id, [1, 4], ACTOR))
+        # So many messages leave one bulk tombstone.
+        self.wait(self.live.messages.remove(work.id, list(range(1, 42)), ACTOR))
+        self.assertEqual(self.restore().messages, 42)
+        left = self.wait(self.live.recoveries.list_expunged_messages(account, limit=99))
+        self.assertEqual([(one.name, one.uid) for one in left], [("INBOX", 4)])
+
     def test_restore_skips_a_mailbox_that_became_shared_after_the_backup(self) -> None:
         self.wait(self.live.messages.remove(self.wait(self.find("Work"))[1].id, [1], ACTOR))
         self.share(self.live, "Work")

@@ -19,6 +19,7 @@ from sora.config.servers import AUTOCONFIG
 from sora.core.errors import Temporary
 from sora.core.limits import FREE_SPACE_FACTOR
 from sora.core.listening import TcpAddress
+from sora.core.mailbox.names import INBOX
 from sora.host.checks.examined_service import (
     NO_DATABASE,
     ONLY_PROXIES,
@@ -135,7 +136,17 @@ async def check_storage(service: ExaminedService) -> list[DoctorFinding]:
     elif parts["jobs"].status is Status.DEGRADED:
         summary = await service.storage.store.stuck_items.summarize()
         findings += [_judge_stuck_work(service, work, step) for work in summary]
+    if parts["database"].status is not Status.UNREACHABLE:
+        exhausted = await service.storage.store.checks.list_exhausted_mailboxes()
+        findings += [_judge_exhausted_mailbox(address, name) for address, name in exhausted]
     return findings
+
+
+def _judge_exhausted_mailbox(address: str, name: str) -> DoctorFinding:
+    step = "move its mail to another mailbox, delete it, and create it again"
+    if name == INBOX:
+        step = "give the account a filter that files all mail into another mailbox"
+    return make_error(f"the mailbox {name} of {address} has no UID left, so its new mail is deferred", step)
 
 
 def _judge_empty_database(service: ExaminedService, text: str) -> DoctorFinding:

@@ -18,6 +18,7 @@ from sora.recovery.errors import BackupFailed
 from sora.recovery.journal.content import JournalBlock, JournalHeader
 from sora.recovery.journal.names import SegmentName
 from sora.recovery.journal.replay import JournalReplay, select_last_rows
+from sora.storage.postgres.connection.own_schema import IS_OWN_SEQUENCE
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.connection.statement import quote_identifier
 from sora.storage.postgres.maintenance.journal import BEGIN_EPOCH, END_SIGN_INS, TRANSACTION_NAME
@@ -52,9 +53,9 @@ _AFTER_CHANGES: Final = {
     ],
 }
 """For tables that the journal leaves out, and that a change of a recorded table may have outdated."""
-_RAISE_SEQUENCE: Final = """
+_RAISE_SEQUENCE: Final = f"""
 SELECT setval(quote_ident(sequencename), greatest(last_value, %s)) FROM pg_sequences
- WHERE schemaname = current_schema() AND sequencename = %s
+ WHERE {IS_OWN_SEQUENCE} AND sequencename = %s
 """
 # Clients may know numbers from after the last segment.
 _FINISH: Final = f"""

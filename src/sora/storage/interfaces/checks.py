@@ -60,6 +60,9 @@ class CheckStore(Protocol):
         Repeating a repair does no harm. Nothing that a user could still need is deleted.
         """
 
+    def list_exhausted_mailboxes(self) -> "Deferred[list[tuple[str, str]]]":
+        """Return the owner's address and the name of at most 100 mailboxes that have no UID left."""
+
     def list_bodies(self, *, after: BodyId, limit: int) -> "Deferred[list[BodyRef]]":
         """Return bodies with ids above `after`, ascending by id."""
 

@@ -20,6 +20,7 @@ from sora.storage.postgres.cells.router import CellRouter
 from sora.storage.postgres.connection.database_client import DatabaseClient, DatabaseTransaction
 from sora.storage.postgres.connection.failures import translate_error
 from sora.storage.postgres.connection.opening import ConnectionOpener
+from sora.storage.postgres.connection.own_schema import IS_OWN_SEQUENCE
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.connection.statement import format_integers
 from sora.storage.postgres.maintenance.journal import IS_CHECKED, IS_WAITING
@@ -49,7 +50,7 @@ _RAISE_SEQUENCES: Final = f"""
 SELECT pg_advisory_xact_lock(1667591276);
 SELECT setval(format('%I.%I', s.schemaname, s.sequencename), c.number::bigint << {ID_RANGE_BITS})
   FROM own_cell AS c, pg_sequences AS s
- WHERE s.schemaname = current_schema() AND s.max_value = 9223372036854775807
+ WHERE {IS_OWN_SEQUENCE} AND s.max_value = 9223372036854775807
    AND coalesce(s.last_value, 0) < c.number::bigint << {ID_RANGE_BITS}
 """  # noqa: S608  the pieces are constants
 # `catalogue` is the name of the database. Each cell gets its own, because backups are told apart by it.

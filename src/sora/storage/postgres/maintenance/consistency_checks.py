@@ -287,6 +287,12 @@ ON CONFLICT DO NOTHING
 """)
 
 
+_EXHAUSTED: Final = """
+SELECT a.address, b.name FROM mailboxes AS b JOIN addresses AS a ON a.account_id = b.account_id AND a.is_primary
+ WHERE b.uid_next > 4294967295 ORDER BY 1, 2 LIMIT 100
+"""
+
+
 class PostgresChecks(SqlStore):
     """`storage.interfaces.checks.CheckStore` on PostgreSQL."""
 
@@ -328,6 +334,10 @@ class PostgresChecks(SqlStore):
     @returns_deferred
     async def repair(self, finding: CheckFinding) -> bool:
         return await repair_finding(self._database, finding)
+
+    @returns_deferred
+    async def list_exhausted_mailboxes(self) -> list[tuple[str, str]]:
+        return [(address, name) for address, name in await self._database.fetch(_EXHAUSTED)]
 
     @returns_deferred
     async def list_bodies(self, *, after: BodyId, limit: int) -> list[BodyRef]:

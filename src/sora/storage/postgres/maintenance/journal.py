@@ -20,6 +20,7 @@ from sora.core.events import EVERYONE_FEED_ID
 from sora.core.ids import AccountId, PermanentId
 from sora.storage.interfaces.holds import JournalHold
 from sora.storage.interfaces.journal import JournalRecord
+from sora.storage.postgres.connection.own_schema import OWN_SCHEMA
 from sora.storage.postgres.connection.statement import SqlStatement
 from sora.storage.postgres.maintenance.journal_backlog import READ_BACKLOG, JournalBacklog
 from sora.storage.postgres.schema.migrate import load_deltas
@@ -68,9 +69,9 @@ SELECT coalesce(extract(epoch FROM now() - least((SELECT min(noted_at) FROM jour
                                                  CASE WHEN NOT {_HAS_BASE} THEN began_at END)), 0)::float8
   FROM {_ROWS}
 """)
-_DISABLED_TRIGGERS: Final = """
+_DISABLED_TRIGGERS: Final = f"""
 SELECT DISTINCT relname::text FROM pg_trigger JOIN pg_class AS c ON c.oid = tgrelid
- WHERE starts_with(tgname, 'journal_') AND tgenabled = 'D' AND relnamespace = current_schema()::regnamespace ORDER BY 1
+ WHERE starts_with(tgname, 'journal_') AND tgenabled = 'D' AND relnamespace = {OWN_SCHEMA} ORDER BY 1
 """
 _HAS_NOTES: Final = SqlStatement("SELECT EXISTS (SELECT FROM journal_notes WHERE noted_at IS NOT NULL OR %(minor)s)")
 _IS_BASE_DUE: Final = SqlStatement(f"""

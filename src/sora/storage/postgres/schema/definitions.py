@@ -14,6 +14,7 @@ from itertools import zip_longest
 from typing import Any, Final
 
 from sora.core.value import value
+from sora.storage.postgres.connection.own_schema import OWN_SCHEMA
 
 _BEGIN: Final = re.compile(r"^CREATE (?:OR REPLACE )?FUNCTION (\w+)", re.MULTILINE)
 _DECLARED: Final = re.compile(r"\sLANGUAGE\s")
@@ -41,7 +42,7 @@ CREATE TABLE IF NOT EXISTS schema_functions (
 COMMENT ON TABLE schema_functions IS 'A function that was applied, and the newest delta that a program with it knew.'
 """
 APPLIED: Final = "SELECT name, declaration, digest, version FROM schema_functions"
-EXISTING: Final = "SELECT proname::text FROM pg_proc WHERE pronamespace = current_schema()::regnamespace"
+EXISTING: Final = f"SELECT proname::text FROM pg_proc WHERE pronamespace = {OWN_SCHEMA}"  # noqa: S608  a constant
 RECORD: Final = """
 WITH gone AS (DELETE FROM schema_functions WHERE name = ANY (%(gone)s))
 INSERT INTO schema_functions (name, declaration, digest, version)

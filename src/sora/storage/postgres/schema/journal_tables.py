@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import attrs
 
+from sora.storage.postgres.connection.own_schema import OWN_SCHEMA
 from sora.storage.postgres.connection.statement import quote_identifier
 from sora.storage.postgres.schema.moved_tables import BODY_TABLES, DERIVED_TABLES, LOCAL_TABLES, MOVED_TABLES
 
@@ -86,12 +87,12 @@ _STAND_IN_KEYS: Final = {
 """For tables whose primary key is missing or secret. All rows with one value of such a key are recorded together."""
 _INTEGER_KEYS_MAX: Final = 3
 
-DESCRIBE_TABLES: Final = """
+DESCRIBE_TABLES: Final = f"""
 SELECT c.relname::text,
        (SELECT json_agg(json_build_array(attname, format_type(atttypid, NULL), attnum = ANY (i.indkey)) ORDER BY attnum)
           FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND attgenerated = '')
   FROM pg_class AS c LEFT JOIN pg_index AS i ON i.indrelid = c.oid AND i.indisprimary
- WHERE relnamespace = current_schema()::regnamespace AND relkind IN ('r', 'p') AND NOT relispartition ORDER BY 1
+ WHERE relnamespace = {OWN_SCHEMA} AND relkind IN ('r', 'p') AND NOT relispartition ORDER BY 1
 """
 """Returns the rows for `read_recorded_tables`."""
 

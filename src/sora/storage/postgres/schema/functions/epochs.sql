@@ -122,7 +122,8 @@ BEGIN
         PERFORM setval(name, CASE name WHEN 'uid_validities' THEN skip_uids(nextval(name), missed)
                                        ELSE skip_modseqs(nextval(name), missed) END)
            FROM (SELECT quote_ident(sequencename) AS name FROM pg_sequences
-                  WHERE schemaname = current_schema AND data_type = 'bigint'::regtype) AS ours;
+                  WHERE schemaname = current_schema AND pg_has_role(sequenceowner, 'USAGE')
+                    AND data_type = 'bigint'::regtype) AS ours;
     END IF;
     INSERT INTO unbroken DEFAULT VALUES;
     RETURN true;
