@@ -98,11 +98,12 @@ class StandbyAwayTests(DatabaseFaultCase):
     # Covers D5 of docs/develop/test-cases.md.
     @long_test
     async def test_imap_answers_unavailable_to_write_commands_while_the_database_standby_is_down(self) -> None:
-        await self.start_server("[storage]\nflags_wait_for_disk = true\n")
+        await self.start_server()
         for number in range(2):
             self.assertEqual(await self.deliver(message(f"number {number}")), 250)
         session = await self.open_imap()
         await self.require_missing_standby()
+        self.assertEqual((await self.run_with_cancelled_wait(session.command("UID FETCH 1 BODY[]"))).status, "OK")
         for command in (
             "UID STORE 1 +FLAGS (\\Deleted)",
             "UID COPY 2 INBOX",

@@ -65,7 +65,8 @@ addr = "127.0.0.1:0"
 def message(subject: str, size: int = 0) -> bytes:
     """Return a message with a body of about `size` octets."""
     lines = (f"{number:08} {subject}\r\n" for number in range(size // (len(subject) + 11) + 1))
-    return f"From: bob@example.net\r\nSubject: {subject}\r\n\r\n{''.join(lines)}".encode()
+    header = f"From: bob@example.net\r\nDate: Mon, 5 Jan 2026 10:00:00 +0000\r\nSubject: {subject}\r\n"
+    return f"{header}\r\n{''.join(lines)}".encode()
 
 
 class RunningServer:

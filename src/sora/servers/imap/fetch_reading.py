@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 
-from sora.core.errors import StorageFull
+from sora.core.errors import CommitUnknown, StorageFull
 from sora.core.flags import SEEN, FlagChangeMode
 from sora.core.mailbox.targets import MessageTargets
 from sora.core.mailbox.version import find_positions
@@ -64,8 +64,8 @@ async def mark_seen(session: ImapSession, page: Iterable[ReadMessage]) -> dict[i
     try:
         change = FlagChange(unseen_uids, FlagChangeMode.ADD, SEEN, ())
         stored = (await session.services.changer.store(selected.mailbox, [change], session.signed_in_user.address))[0]
-    except StorageFull as error:
-        # Mail stays readable when the storage is full.
+    except (StorageFull, CommitUnknown) as error:
+        # Mail stays readable when the storage is full, or no standby confirms the change.
         session.log.info("\\Seen could not be set: {error}", event="seen-unset", error=error)
         return {}
     selected.view.take_flags(selected.mailbox.version)
