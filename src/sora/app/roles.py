@@ -135,6 +135,8 @@ class ProcessRoles:
             self.jobs = BackgroundJobs(services, has_mail=configuration.uses_mail_storage(plan.only))
         # A node without these two jobs may have only workers. An embedded database has no other nodes.
         speaks_for_node = self.jobs is not None or not (configuration.uploader.enabled or configuration.cleanup.enabled)
+        if configuration.uses_mail_storage(plan.only):
+            storage.start_cache_expiry(with_texts=speaks_for_node)
         if speaks_for_node and configuration.database is not None and configuration.uses_mail_storage(plan.only):
             from sora.app.settings_announcer import SettingsAnnouncer
 

@@ -1,5 +1,6 @@
 """A server with one process, which has all roles."""
 
+import contextlib
 from functools import cached_property, partial
 from typing import Any, Final
 
@@ -7,7 +8,7 @@ from twisted.logger import Logger
 
 from sora.app.configuration_changes import ConfigurationChanges
 from sora.app.demo.account import create_demo_accounts, print_demo_commands
-from sora.app.processes import memory_tuning
+from sora.app.processes import memory_tuning, process_limits
 from sora.app.roles import ProcessPlan, ProcessRoles, RoleName
 from sora.app.server_service import ServerService
 from sora.app.shared_state.saved_sign_ins import SavedSignIns
@@ -54,6 +55,10 @@ class SingleProcessServer(ServerService):
         # Proxies do not import the mail store: that saves memory.
         from sora.app.wiring.storage import open_storage
 
+        if configuration.local_cache.is_used and not self.only:
+            # Nothing would let the mail expire that the workers of an earlier start have cached.
+            with contextlib.suppress(OSError):
+                process_limits.remove_unused_caches(process_limits.find_cache_directory(configuration), 0)
         embedded = configuration.database is None
         page = ChangePage(shared_size=compute_size(configuration.auth.cache_size))
         self._saved_sign_ins = SavedSignIns(configuration.auth, page)

@@ -1,5 +1,6 @@
 """A reader's search in text packs gives the same answers with and without word indexes."""
 
+import os
 from array import array
 from collections.abc import Sequence
 from pathlib import Path
@@ -9,12 +10,14 @@ from typing import Any
 import attrs
 import psutil
 from twisted.internet.defer import Deferred, fail, succeed
+from twisted.internet.task import Clock
 
 from sora import aio
 from sora.core import limits
 from sora.core.criteria import SearchField, TextCriterion, make_reader_criterion, make_word_criterion
 from sora.core.errors import LimitReached, TooCostly
 from sora.core.word_patterns import WordMatch
+from sora.jobs.cache_expiry import CacheExpirer
 from sora.mail.reading.part_reader import run_at_once
 from sora.mail.searching import in_packs, word_indexing
 from sora.mail.searching.in_packs import PackedTextSearch, StepMatches
@@ -106,6 +109,49 @@ class WordIndexTests(TextPackCase):
         self.patch(self.store.texts, "locate_texts", lambda *_: succeed(groups))
         step = make_reader_criterion(SearchField.TEXT, "annual")
         self.assertEqual(await self.match_step(self.open_search(), step, [1, 2]), {step: StepMatches({1, 2})})
+
+    async def index_further_pack(self, first: int, count: int = 200) -> None:
+        """Add a pack of messages from a UID on, and index all."""
+        await self.add(self.inbox, make_numbered_mail(count, first + 1_000), packed=True)
+        await self.settle()
+        step = make_reader_criterion(SearchField.TEXT, "secret")
+        await self.match_step(self.open_search(), step, range(1, first + count))
+        await self.build_indexes()
+
+    async def expire_unused_files(self) -> None:
+        for file in (self.folder / "cache").iterdir():
+            os.utime(file, (0, 0))
+        await CacheExpirer(None, self.reader, self.store.texts, clock=Clock(), age=60).step()
+
+    def count_indexed_packs(self) -> int:
+        """Return the most packs that one file serves."""
+        names = [file.stem for file in (self.folder / "cache").glob("*.words*")]
+        return max(map(len, word_indexing.read_indexed_packs(self.reader.cache, names).values()), default=0)
+
+    @long_test
+    async def test_unused_files_expire_except_the_index_of_mail_that_exists(self) -> None:
+        await self.index_further_pack(305)
+        indexes = set((self.folder / "cache").glob("*.words*"))
+        await self.expire_unused_files()
+        self.assertEqual((set((self.folder / "cache").iterdir()), len(indexes)), (indexes, 2))
+        self.sql("UPDATE text_packs SET headers_hash = sha256('rewritten') WHERE id = (SELECT max(id) FROM text_packs)")
+        await self.expire_unused_files()
+        self.assertEqual(list((self.folder / "cache").iterdir()), [])
+
+    @long_test
+    async def test_used_index_with_a_former_pack_is_replaced_once_its_mark_has_expired(self) -> None:
+        await self.index_further_pack(305)
+        listed = await self.store.texts.list_account_packs(self.inbox)
+        oldest = next(iter(listed))
+        self.patch(self.store.texts, "list_account_packs", lambda _: succeed({oldest: listed[oldest]}))
+        indexer = word_indexing.WordIndexer(
+            self.store.texts, self.reader, background=run_at_once, sleep=lambda _: self.delay
+        )
+        for expected in (2, 1):
+            indexer.request_indexes(self.inbox, [oldest])
+            await self.build_indexes()
+            self.assertEqual(self.count_indexed_packs(), expected)
+            await self.expire_unused_files()
 
     @long_test
     async def test_node_without_a_local_cache_searches_the_texts(self) -> None:

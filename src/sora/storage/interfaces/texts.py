@@ -72,6 +72,14 @@ class TextPackObject:
         return self.headers_size, self.size - self.headers_size, self.bodies_hash
 
 
+def parse_index_name(name: str) -> bytes:
+    """Return the `digest` of the pack that has an `index_name`; nothing for any other name."""
+    try:
+        return bytes.fromhex(name[:32] + name[64:96])
+    except ValueError:
+        return b""
+
+
 @value
 class TextGroup:
     """Messages whose texts are in one pack, or wait for one."""
@@ -200,6 +208,9 @@ class TextStore(Protocol):
 
     def list_account_packs(self, mailbox: MailboxId) -> "Deferred[dict[TextPackObject, int]]":
         """Return the packs of a mailbox's account, the oldest first, each with its number of bodies."""
+
+    def find_pack_digests(self, digests: Collection[bytes]) -> "Deferred[set[bytes]]":
+        """Return those of the digests that a pack has. This reads the rows of all packs."""
 
     def read_message_texts(self, mailbox: MailboxId, uids: Sequence[int]) -> "Deferred[dict[int, BodyTexts]]":
         """Return the texts that the database has of these messages by UID, without their headers."""

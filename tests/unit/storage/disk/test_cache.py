@@ -2,6 +2,7 @@
 
 import shutil
 from pathlib import Path
+from types import SimpleNamespace
 
 from blake3 import blake3
 from twisted.internet import reactor
@@ -9,6 +10,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial import unittest
 
 from sora import aio
+from sora.storage.disk import cache as cache_module
 from sora.storage.disk.cache import INLINE_MAX, SegmentCache
 
 
@@ -44,6 +46,19 @@ class SegmentCacheTests(unittest.TestCase):
         for body in bodies:
             cache.put(compute_hash(body), body)
         await cache.close()
+
+    @aio.returns_deferred
+    async def test_old_segment_expires_and_takes_no_recent_body_with_it(self) -> None:
+        now = 1_000_000
+        self.patch(cache_module, "time", SimpleNamespace(time=lambda: now, time_ns=lambda: now * 10**9))
+        cache = await self.open_cache(max_age=1_600)
+        for body in (b"old", b"recent"):
+            cache.put(compute_hash(body), body)
+            cache._start_writing()
+            await cache._writing.wait()
+            now += 900
+        cache.expire()
+        self.assertEqual([await self.read_body(cache, body) for body in (b"old", b"recent")], [None, b"recent"])
 
     @aio.returns_deferred
     async def test_start_deletes_the_files_with_a_body_above_a_lowered_limit(self) -> None:

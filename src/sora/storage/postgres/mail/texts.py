@@ -14,7 +14,7 @@
 # ruff: noqa: S608  the pieces are constants of this file
 
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from itertools import groupby
 from struct import Struct
@@ -74,6 +74,10 @@ SELECT g.uids, g.bodies, coalesce(p.account_id <> {_ACCOUNT}, false), g.has_copi
          GROUP BY pack_id) AS g
   LEFT JOIN LATERAL (SELECT * FROM text_packs WHERE id = g.pack_id OFFSET 0) AS p ON true
 """
+_DIGESTS: Final = SqlStatement("""
+SELECT substr(headers_hash, 1, 16) || substr(bodies_hash, 1, 16) FROM text_packs
+INTERSECT SELECT unnest(%(digests)s::bytea[])
+""")
 _ACCOUNT_PACKS: Final = SqlStatement(
     f"SELECT p.bodies, {_OBJECT} FROM text_packs AS p WHERE p.account_id = {_ACCOUNT} ORDER BY p.id"
 )
@@ -323,6 +327,11 @@ class PostgresTexts(SqlStore):
     async def list_account_packs(self, mailbox: MailboxId) -> dict[TextPackObject, int]:
         rows = await self._database.fetch(_ACCOUNT_PACKS, {"mailbox": mailbox})
         return {_make_object(pack): bodies for bodies, *pack in rows}
+
+    @returns_deferred
+    async def find_pack_digests(self, digests: Collection[bytes]) -> set[bytes]:
+        rows = await self._database.fetch(_DIGESTS, {"digests": make_octet_array(digests)})
+        return {bytes(digest) for (digest,) in rows}
 
     @returns_deferred
     async def read_message_texts(self, mailbox: MailboxId, uids: Sequence[int]) -> dict[int, BodyTexts]:
