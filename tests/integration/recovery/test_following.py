@@ -11,9 +11,10 @@ from twisted.internet.defer import fail
 from sora.admin.backup.command_host import CommandHost
 from sora.core.errors import ObjectStoreUnavailable, StorageFull, Temporary
 from sora.recovery.backup import expiry, follower
+from sora.recovery.backup.follower import BackupFollower
 from sora.recovery.backup.ownership import claim_place
 from sora.recovery.errors import BackupFailed
-from sora.recovery.journal import content
+from sora.recovery.journal import content, signs
 from sora.recovery.journal.claims import read_claim
 from sora.recovery.journal.listing import JournalListing
 from sora.recovery.journal.names import OWNER_KEY
@@ -22,6 +23,7 @@ from sora.recovery.restore.from_backup import RestoreRun
 from sora.recovery.restore.state_choice import LATEST, choose_backup
 from sora.recovery.restore.take_over import TakeOver
 from sora.recovery.restore.verification import BodyVerifier
+from sora.recovery.states import DatabaseState
 from sora.storage.seal import SealingKeyMissing
 from tests.integration.recovery.following_case import FollowingCase
 from tests.integration.recovery.installation import BACKUP_KEY, HASH, SEALING_KEY, run_in_host
@@ -69,6 +71,51 @@ class SealedLostHostTests(LostHostTests):
         [loss] = (await self.restore(with_later_mail=False)).losses
         self.assertIn("storage.sealing.keys", loss)
         self.assert_mail("ann inbox old", "ann inbox readable")
+
+
+@long_test
+class KilledServerTests(FollowingCase):
+    """The last signs of life promise further ones. No mail may be accepted while only the place is still watched."""
+
+    async def fill_installation(self) -> None:
+        await super().fill_installation()
+        await self.run_watch()
+        await self.follow()
+        self.patch(CommandHost, "open_followed_place", lambda _: self.repository)
+
+    async def assert_copied_without_watching(self, job: BackupFollower) -> None:
+        self.patch(signs, "aio", mock.Mock(sleep=lambda *_: self.fail("the server watches the place")))
+        await self.deliver("new")
+        await self.follow(job)
+        self.assertTrue((await self.read_progress()).is_current)
+
+    async def test_server_copies_at_once_after_an_import_into_a_new_database(self) -> None:
+        await self.lose_database()
+        self.watch_signs(is_alive=False)
+        await self.import_objects()
+        await self.assert_copied_without_watching(self.make_follower())
+
+    async def test_import_leaves_the_signs_of_a_server_that_still_writes_to_the_place(self) -> None:
+        await self.lose_database()
+        await signs.mark_writer_stopped(self.objects)
+        self.watch_signs(is_alive=True, objects=self.copies)
+        await self.import_objects()
+        with self.assertRaises(Temporary):
+            await self.make_follower().step()
+
+    async def test_old_copy_watches_the_place_while_it_waits_for_the_object_store(self) -> None:
+        for objects in (self.objects, self.copies):
+            await self.give_foreign_sign(objects=objects)
+        await self.use_database(await self.copy_database())
+        await self.assert_state(DatabaseState.WAITING)
+        self.watch_signs(is_alive=False)
+        job = self.make_follower()
+        job.running = True
+        await job.step()
+        job.running = False
+        for _ in range(2):
+            await self.run_watch()
+        await self.assert_copied_without_watching(job)
 
 
 class RestoreFromPlaceTests(FollowingCase):

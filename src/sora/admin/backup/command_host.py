@@ -14,6 +14,7 @@ from sora.admin.backup.backup_location import check_mail_directory
 from sora.admin.migration.bulk_command import RunProgress
 from sora.admin.terminal import print_note
 from sora.aio import Reactor
+from sora.app.wiring.backups import open_followed_place
 from sora.app.wiring.closers import Closers, close_all
 from sora.app.wiring.database import check_and_migrate, find_or_start_database
 from sora.app.wiring.objects import mark_state, open_stored_objects, read_bodies_in
@@ -30,6 +31,7 @@ from sora.mail.storing.described_body import DescribedBody
 from sora.migration.bulk_run import THREAD_COUNT, make_bulk_appender
 from sora.migration.mail_files.reading import examine_all
 from sora.migration.reading_processes import ReadingProcesses
+from sora.recovery.backup.repository import BackupRepository
 from sora.recovery.errors import BackupFailed
 from sora.recovery.import_report import RebuildSite
 from sora.storage.disk.file_threads import FileThreads
@@ -135,6 +137,10 @@ class CommandHost:
         if self.configuration.s3 is not None:
             self._buckets[is_rehearsal] = stored
         return stored
+
+    def open_followed_place(self) -> BackupRepository | None:
+        place = self.configuration.followed_place
+        return None if place is None else open_followed_place(self.configuration, place, self.reactor, self._closers)
 
     def make_storage_site(self, storage: OpenStorage) -> RebuildSite:
         """Return the site of the configured storage, whose bucket waits through outages."""

@@ -71,9 +71,10 @@ def make_repository(configuration: Configuration, store: ObjectStore, reactor: R
     return BackupRepository(store, reactor, key=None if key is None else decode_key(key))
 
 
-def _open_followed_place(
+def open_followed_place(
     configuration: Configuration, place: str, reactor: Reactor, closers: Closers
 ) -> BackupRepository:
+    """Return the repository in a place that a backup has begun. Raises `ConfigurationInvalid`."""
     configuration.require_references("backup")
     if place.startswith(BUCKET_SCHEME):
         return make_repository(configuration, open_backup_bucket(configuration, place, reactor, closers), reactor)
@@ -94,7 +95,7 @@ def _describe_place(
 ) -> FollowedPlace:
     return FollowedPlace(
         name=name,
-        get_repository=cache(partial(_open_followed_place, configuration, name, reactor, closers)),
+        get_repository=cache(partial(open_followed_place, configuration, name, reactor, closers)),
         source=open_stored_objects(configuration, reactor, closers, serving=True, store=store),
         sealing_keys=list(configuration.storage.sealing.decode_keys().values()),
         node=node,
@@ -119,7 +120,7 @@ def make_foreign_backup_check(
     place = configuration.backup.place or ""
     if not place.startswith(("/", BUCKET_SCHEME)):
         return _has_no_backups
-    get_repository = cache(partial(_open_followed_place, configuration, place, reactor, closers))
+    get_repository = cache(partial(open_followed_place, configuration, place, reactor, closers))
     return ForeignBackupCheck(store, get_repository, reactor).has_foreign_backups
 
 

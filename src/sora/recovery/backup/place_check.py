@@ -33,7 +33,7 @@ from sora.recovery.journal.comparison import (
     compare_with_place,
 )
 from sora.recovery.journal.names import JournalPosition
-from sora.recovery.journal.signs import WriterSigns, is_writer_alive
+from sora.recovery.journal.signs import SignOfLife, WriterSigns, is_writer_alive, read_newest_sign
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.postgres.maintenance.backups import FollowingTarget
 from sora.storage.postgres.store import PostgresStore
@@ -68,6 +68,8 @@ class PlaceCheck:
         self._reactor = reactor
         self._has_been_owner = False
         self._has_seen_rival = False
+        self._last_watched_sign: SignOfLife | None = None
+        """The newest sign in the place when its writer was found to have ended."""
 
     @property
     def _copies(self) -> ObjectStore:
@@ -142,7 +144,7 @@ class PlaceCheck:
         is_checked = await self._journal.is_place_checked(self._place.name)
         is_starting = not (is_checked or self._has_been_owner)
         result = await self._compare(target, is_starting=is_starting, is_survey=is_survey)
-        if result == PLACE_IS_IN_USE and not await is_writer_alive(self._copies, self._reactor):
+        if result == PLACE_IS_IN_USE and await self._has_writer_ended():
             await self.signs.adopt_signs()
             result = await self._compare(target, is_starting=False, is_survey=is_survey)
         if result != SAME:
@@ -155,6 +157,24 @@ class PlaceCheck:
             await self._record_result(result)
         self._has_been_owner = True
         self._has_seen_rival = False
+
+    async def watch_former_writer(self) -> None:
+        """Watch the place while the database waits for the same watching of the object store.
+
+        Afterwards the server would accept mail, and could copy none for as long again.
+        """
+        with suppress(SoraError):
+            await self._place.get_repository().open()
+            if await self.signs.may_have_rival():
+                await self._has_writer_ended()
+
+    async def _has_writer_ended(self) -> bool:
+        """Return whether the place gets no more signs of life. It is watched only once after each sign."""
+        if (newest := await read_newest_sign(self._copies)) != self._last_watched_sign:
+            if await is_writer_alive(self._copies, self._reactor):
+                return False
+            self._last_watched_sign = newest
+        return True
 
     async def _has_rival(self) -> bool:
         """Return whether another server is or was seen at work in the place. Its end must not stop this one."""

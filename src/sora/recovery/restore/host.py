@@ -6,6 +6,7 @@ from typing import Protocol
 from sora.aio import Reactor
 from sora.config.model import Configuration
 from sora.core.ids import PermanentId
+from sora.recovery.backup.repository import BackupRepository
 from sora.recovery.import_report import RebuildSite
 from sora.storage.interfaces.objects import ObjectStore, PackStore
 from sora.storage.postgres.connection.settings import DatabaseSettings
@@ -32,6 +33,9 @@ class RestoreHost(Protocol):
 
     def open_stored_objects(self, *, is_rehearsal: bool = False) -> ObjectStore:
         """Open the object store without decoding. That of a rehearsal keeps all changes in the state directory."""
+
+    def open_followed_place(self) -> BackupRepository | None:
+        """Return the place to which the server copies its journal, not yet opened; None if there is none."""
 
     def read_bodies_in(self, stored: ObjectStore) -> PackStore:
         """Return a view of stored objects that unpacks and decrypts them."""

@@ -70,7 +70,7 @@ class AccountPart(Enum):
     )
     GROUPS = PartRule("groups", _LOST, _LOST, "The sync restores those of a user directory.")
     ADMINISTRATION = PartRule("rights of administrators", _LOST, _LOST)
-    DELETED_MAIL = PartRule("deleted mail", _LOST, _LOST)
+    DELETED_MAIL = PartRule("deleted mail", _LOST, _LOST, "It returns with the later mail.")
     OUTGOING_MAIL = PartRule("waiting and scheduled mail", _LOST, _LOST, "It may have been sent since.")
     ANNOTATIONS = PartRule("annotations and private read marks", _LOST, _LOST)
     SIGN_INS = PartRule("sign-ins, push subscriptions and uploads", _MADE_AGAIN, _MADE_AGAIN)

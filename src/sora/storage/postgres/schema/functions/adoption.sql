@@ -5,7 +5,7 @@ RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
     box mailboxes%ROWTYPE;
     -- Clients know modseqs of the other server, which may count higher. Changes from now on need greater ones.
-    passed bigint := extract(epoch FROM now()) * 1024;
+    passed bigint := greatest(extract(epoch FROM now()) * 1024, (SELECT former_modseq + 1 FROM database_epoch));
     fresh bigint;
 BEGIN
     box := lock_mailbox(target_id);
@@ -88,3 +88,19 @@ BEGIN
     PERFORM announce_descriptions_changed(id, highest_modseq) FROM mailboxes WHERE id = target_id;
 END $$;
 COMMENT ON FUNCTION name_messages IS 'Store the POP3 unique ids that messages had on another server.';
+
+CREATE OR REPLACE FUNCTION record_former_modseq(modseq bigint) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    -- adopt_numbers exceeds the clock anyway, so an ordinary deletion writes nothing.
+    UPDATE database_epoch SET former_modseq = modseq
+     WHERE former_modseq < modseq AND modseq > extract(epoch FROM now()) * 1024;
+END $$;
+COMMENT ON FUNCTION record_former_modseq IS
+    'Record the modseq of a mailbox that is gone, so that it gets a higher one if it returns with its UIDVALIDITY.';
+
+CREATE OR REPLACE FUNCTION record_deleted_modseqs() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM record_former_modseq(max(skip_modseqs(highest_modseq, greatest(current_epoch() - epoch, 0)))) FROM old_rows;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION record_deleted_modseqs IS 'Call `record_former_modseq` for deleted mailboxes.';
