@@ -203,7 +203,7 @@ class LifecycleTests(ServiceTests):
         await in_thread(answers.deliver, message("large", BIG))
         self.assertEqual(await in_thread(idler.next_exists), 1)
         await self.wait_for_uploads()
-        await self.until(lambda: threads(before) == {"cache", "hashing", "objects"})
+        await self.until(lambda: threads(before) == {"cache", "hashing", "objects", "texts"})
         await sora.stopService()
         self.assertRegex((await in_thread(idler.rest))[-1].decode(), r"\* BYE ")
         self.assertIsNone(sora.roles.storage)

@@ -52,7 +52,9 @@ class RoleTests(unittest.SynchronousTestCase):
         clock: Any = Clock()
         self.configuration = parse_configuration("")
         self.roles: Any = roles.ProcessRoles(clock)
-        self.roles.storage = SimpleNamespace(store=BlockingStore(clock), parsing=SimpleNamespace(stop=lambda: None))
+        self.roles.storage = SimpleNamespace(
+            store=BlockingStore(clock), parsing=SimpleNamespace(stop=lambda: None), start_cache_expiry=lambda **_: None
+        )
 
     def replace_role(self, module: Any, class_name: str, name: str) -> None:
         def build(*arguments: Any, **_: Any) -> RecordingRole:
