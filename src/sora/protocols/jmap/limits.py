@@ -1,9 +1,14 @@
 """The limits of JMAP requests: those in the session object (RFC 8620 2), and some that usual clients never reach."""
 
+from typing import Final
+
 import attrs
 
 from sora.config.outgoing import SubmissionSection
 from sora.core import limits
+
+ORIGIN_PARAMETERS: Final = {"X-ANSWERS": "$answered", "X-FORWARDS": "$forwarded"}
+"""Envelope parameters that name an account and an Email, with the keyword that it gets when the message leaves."""
 
 
 @attrs.frozen(kw_only=True)
@@ -62,6 +67,7 @@ class JmapLimits:
 def make_submission_capability(section: SubmissionSection, size_max: int) -> dict[str, object]:
     """Return the account's capability `urn:ietf:params:jmap:submission`."""
     extensions: dict[str, list[str]] = {"SIZE": [str(size_max)], "DSN": []}
+    extensions |= {name: [] for name in ORIGIN_PARAMETERS}
     if section.max_delay:
         extensions["FUTURERELEASE"] = [str(int(section.max_delay))]
     return {"maxDelayedSend": int(section.max_delay), "submissionExtensions": extensions}

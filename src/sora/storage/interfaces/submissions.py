@@ -85,6 +85,19 @@ class FilingBasis:
     """No message above this UID belongs to the Email."""
 
 
+@attrs.frozen
+class SubmissionOrigin:
+    """The Email that a message answers or forwards. It is marked in the transaction that records the first sending."""
+
+    keyword: str
+    """`$answered` or `$forwarded`."""
+    account: AccountId
+    email: EmailId
+    mailbox: MailboxId | None = None
+    uid: int | None = None
+    """One message of the Email. Without it, marking reads all messages of the account."""
+
+
 @attrs.frozen(kw_only=True)
 class NewSubmission:
     """A message to be sent."""
@@ -107,6 +120,7 @@ class NewSubmission:
     """Seconds for which the message is held back."""
     filing: EmailFiling = EmailFiling()
     basis: Sequence[FilingBasis] = ()
+    origin: SubmissionOrigin | None = None
     actor: Actor
 
 

@@ -26,7 +26,7 @@ from sora.mail.address_directory import find_own_addresses
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.email_plan import EmailChange, MessageAction, MessageOperation, plan_operations
 from sora.mail.emails.mailbox_view import EmailCopy
-from sora.protocols.jmap.errors import SetError, invalid_properties
+from sora.protocols.jmap.errors import MethodError, SetError, invalid_properties
 from sora.protocols.jmap.object_ids import ObjectKind, parse_id, write_id
 from sora.protocols.jmap.submission_envelope import (
     SentHeader,
@@ -49,6 +49,7 @@ from sora.storage.interfaces.submissions import (
     QueuedSubmission,
     RecipientOutcome,
     StoredSubmission,
+    SubmissionOrigin,
     SubmissionStatus,
 )
 
@@ -111,6 +112,7 @@ async def _plan_and_send(
         delay=delay,
         filing=filing or EmailFiling(),
         basis=_list_basis(await context.get_view(), copies, filing) if filing else (),
+        origin=await _find_origin(context, envelope),
         actor=context.user.actor,
     )
     queued = await _submit(context, submission)
@@ -165,6 +167,21 @@ async def _find_email(context: JmapContext, value: Mapping[str, Any]) -> list[Em
     if not copies:
         raise invalid_properties("there is no such Email", "emailId")
     return copies
+
+
+async def _find_origin(context: JmapContext, envelope: SubmissionEnvelope) -> SubmissionOrigin | None:
+    """Return the Email that a message answers or forwards. Losing access to it does not stop the message."""
+    if (named := envelope.find_origin()) is None:
+        return None
+    keyword, account_id, email_id = named
+    try:
+        owner = await context.enter_account(account_id)
+    except MethodError:
+        return None
+    email = EmailId(parse_id(ObjectKind.EMAIL, email_id) or 0)
+    for copy in (await owner.get_view()).find_email(email):
+        return SubmissionOrigin(keyword, owner.account, email, copy.mailbox.row.id, copy.uid)
+    return SubmissionOrigin(keyword, owner.account, email)
 
 
 async def _read_header(context: JmapContext, copy: EmailCopy) -> tuple[BodyRef, SentHeader]:

@@ -25,6 +25,7 @@ from sora.storage.interfaces.submissions import (
     RecipientOutcome,
     SenderInactive,
     StoredSubmission,
+    SubmissionOrigin,
     SubmissionStatus,
 )
 from sora.storage.postgres.connection.binary import make_text_array
@@ -51,8 +52,10 @@ class _SubmittedColumns(NamedTuple):
 _SUBMIT: Final = NamedRowStatement(
     """
 WITH made AS MATERIALIZED (
-    SELECT submit_mail(%(account)s, %(identity)s, %(email)s, %(thread)s, %(envelope)s, %(delay)s::float8, %(sender)s,
-                       %(recipients)s, %(wishes)s, %(head)s, %(skip)s, %(body)s, %(hourly_max)s) AS id
+    SELECT record_origin(
+        submit_mail(%(account)s, %(identity)s, %(email)s, %(thread)s, %(envelope)s, %(delay)s::float8, %(sender)s,
+                    %(recipients)s, %(wishes)s, %(head)s, %(skip)s, %(body)s, %(hourly_max)s),
+        %(origin_keyword)s, %(origin_account)s, %(origin_email)s, %(origin_mailbox)s, %(origin_uid)s) AS id
 )
 SELECT s.id, now() + make_interval(secs => %(delay)s::float8) AS send_at,
        b.id AS mailbox, b.uid_validity, b.uid_next, b.highest_modseq
@@ -142,6 +145,9 @@ class PostgresSubmissions:
             "body": submission.body,
             "hourly_max": hourly_max,
             "mailboxes": format_integers(mailboxes),
+            **{
+                f"origin_{name}": getattr(submission.origin, name, None) for name in attrs.fields_dict(SubmissionOrigin)
+            },
         }
         with warn_of_limit(f"mail from account {submission.account}"):
             rows = _SUBMIT.name_rows(await self._database.change_together([*before, (_SUBMIT.text, parameters)]))

@@ -88,14 +88,78 @@ COMMENT ON FUNCTION cancel_submission IS
     'Mark a submission as canceled. Returns its queued messages, which the caller deletes, or none if one may have been '
     'sent already.';
 
+CREATE OR REPLACE FUNCTION record_origin(
+    submission bigint, keyword text, account bigint, email bigint, box_id bigint, message_uid bigint
+) RETURNS bigint LANGUAGE plpgsql AS $$
+BEGIN
+    IF keyword IS NOT NULL THEN
+        UPDATE submissions
+           SET origin_keyword = keyword, origin_account = account, origin_email = email,
+               origin_body = (SELECT body_id FROM messages WHERE mailbox_id = box_id AND uid = message_uid)
+         WHERE id = submission;
+    END IF;
+    RETURN submission;
+END $$;
+COMMENT ON FUNCTION record_origin IS
+    'Record the Email that a submission answers or forwards, if `keyword` is given, and return the submission''s id. '
+    'box_id, message_uid: one message of that Email, if one is known.';
+
+CREATE OR REPLACE FUNCTION mark_origin(sent submissions) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    -- `admit_keywords` and `change_flags` get the limits of core/limits.py.
+    keywords_max constant integer := 200;
+    message_keywords_max constant integer := 50;
+    is_answer constant boolean := sent.origin_keyword = '$answered';
+    boxes bigint[];
+    hint bigint := sent.origin_body;
+    marked record;
+BEGIN
+    IF sent.origin_account = sent.account_id THEN
+        boxes := ARRAY(SELECT id FROM mailboxes WHERE account_id = sent.account_id);
+    ELSE
+        boxes := ARRAY(SELECT b.id FROM list_shared_mailboxes(sent.account_id) AS v JOIN mailboxes AS b ON b.id = v.mailbox_id
+                        WHERE b.account_id = sent.origin_account AND compute_rights(b.id, sent.account_id) LIKE '%r%w%');
+    END IF;
+    IF NOT EXISTS (SELECT FROM messages WHERE body_id = hint AND email_id = sent.origin_email) THEN
+        -- This reads all messages of the mailboxes.
+        SELECT body_id INTO hint FROM messages WHERE mailbox_id = ANY (boxes) AND email_id = sent.origin_email LIMIT 1;
+    END IF;
+    -- With the locks, no message leaves its mailbox before it has the mark. They are taken in the order of all statements.
+    PERFORM FROM mailboxes WHERE id = ANY (boxes) AND id = ANY (ARRAY(SELECT mailbox_id FROM messages WHERE body_id = hint))
+      ORDER BY id FOR NO KEY UPDATE;
+    FOR marked IN SELECT * FROM (SELECT mailbox_id, uid, email_id FROM messages WHERE body_id = hint OFFSET 0) AS m
+                   WHERE email_id = sent.origin_email AND mailbox_id = ANY (boxes) ORDER BY mailbox_id
+    LOOP
+        BEGIN
+            -- Bit 2 is \Answered.
+            PERFORM store_flags(
+                ARRAY[marked.mailbox_id], '{1}', ARRAY[marked.uid, marked.uid], '{2}', '{-1}',
+                ARRAY[CASE WHEN is_answer THEN 2 ELSE 0 END], '{add}', ARRAY[CASE WHEN NOT is_answer THEN '$Forwarded' END],
+                '{NULL}', keywords_max, message_keywords_max, true);
+        EXCEPTION WHEN SQLSTATE 'SO000' THEN
+            -- The message has left. If a refused mark undid the record of that, it would be sent again.
+            NULL;
+        END;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION mark_origin IS
+    'Mark the Email that a submission answers or forwards, in each mailbox in which its sender may now set flags.';
+
 CREATE OR REPLACE FUNCTION record_submission_outcome(submission bigint, recipient text, new_outcome text, new_reply text)
 RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
+    -- This comes first, because a transaction that submits also locks mailboxes before submissions.
+    IF new_outcome = 'sent' THEN
+        PERFORM mark_origin(s) FROM submissions AS s WHERE s.id = submission AND s.origin_keyword IS NOT NULL;
+    END IF;
     UPDATE submission_recipients SET outcome = new_outcome, reply = new_reply
      WHERE submission_id = submission AND address = recipient;
-    UPDATE submissions SET status = CASE new_outcome WHEN 'queued' THEN status ELSE 'final' END WHERE id = submission;
+    UPDATE submissions SET status = CASE new_outcome WHEN 'queued' THEN status ELSE 'final' END,
+                           origin_keyword = CASE WHEN new_outcome <> 'sent' THEN origin_keyword END
+     WHERE id = submission;
 END $$;
-COMMENT ON FUNCTION record_submission_outcome IS 'Record the relay''s reply for one recipient of a submission.';
+COMMENT ON FUNCTION record_submission_outcome IS
+    'Record the relay''s reply for one recipient of a submission. The first acceptance marks the Email that it answers.';
 
 CREATE OR REPLACE FUNCTION report_outgoing_error() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
