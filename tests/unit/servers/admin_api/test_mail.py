@@ -181,6 +181,20 @@ class DeliveryApiTests(MailApiTestCase):
         self.assertEqual([one["duplicate"] for one in again.json["recipients"]], [True, True])
         self.assertEqual(len(self.stored(BOB)), 1)
 
+    def test_http_delivery_hides_the_bcc_field_from_all_recipients(self) -> None:
+        message = f"To: ann@example.org\nBCC: Bob\n <{BOB}>\nSubject: %s\n\nBcc: is a field\n"
+        self.call_ok("POST", "/mail/deliver", {"message": message % 1})
+        self.call_ok("POST", "/mail/deliver", {"message": message % 2, "recipients": ["ann@example.org", BOB]})
+        for address in ("ann@example.org", BOB):
+            for number, mail in zip((1, 2), self.stored(address), strict=True):
+                rest = b"To: ann@example.org\r\nSubject: %d\r\n\r\nBcc: is a field\r\n" % number
+                self.assertTrue(mail.endswith(rest), mail)
+
+    def test_http_delivery_into_a_named_mailbox_keeps_the_bcc_field(self) -> None:
+        message = "Bcc: zoe@example.net\r\n\r\nhello\r\n"
+        self.call_ok("POST", "/mail/deliver", {"message": message, "recipients": [BOB], "mailbox": "INBOX"})
+        self.assertEqual(self.stored(BOB), [message.encode()])
+
     def test_http_delivery_accepts_the_envelope_in_each_supported_format(self) -> None:
         text = "Subject: {}\n\nhello\n"
         form = (
