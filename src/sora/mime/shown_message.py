@@ -56,7 +56,8 @@ def show_message(raw: bytes, layout: ExcerptLayout | None = None) -> ShownMessag
     """Return the presentation of a message, which may be any octets, or of its `list_shown_spans`; never raises."""
     content = MessageContent(raw, layout)
     written, cut = extract_body_text(content, content.parsed)
-    return ShownMessage(_show_fields(content), written, cut, tuple(map(_show_part, list_leaf_parts(content.parsed))))
+    parts = tuple(_show_part(content.parsed, part) for part in list_leaf_parts(content.parsed))
+    return ShownMessage(_show_fields(content), written, cut, parts)
 
 
 def list_shown_spans(outline: BodyOutline) -> list[BodySpan]:
@@ -77,16 +78,13 @@ def list_leaf_parts(parsed: ParsedMessage) -> list[MimePart]:
     return leaves
 
 
-def find_file_name(part: MimePart) -> str:
+def find_file_name(parsed: ParsedMessage, part: MimePart) -> str:
     """Return a part's file name, without a path and unprintable characters; empty if the part has none."""
     type_params = part.params if part.declared is None else part.declared[2]
     for params, key in ((part.disposition_params, b"filename"), (type_params, b"name")):
-        value = parameters.find_parameter(params, key)
-        if not value:
+        if not params:
             continue
-        _, charset = parameters.find_encoded_parameters(params).get(key, (b"", b""))
-        name = decode.decode_text(value, charset) if charset else decode.decode_words(value)
-        name = name.replace("\\", "/").rpartition("/")[2]
+        name = text.decode_file_name(parsed, part, params, key).replace("\\", "/").rpartition("/")[2]
         # Persian words and many emoji need the joiners.
         name = "".join(filter(lambda character: character.isprintable() or character in "\u200c\u200d", name)).strip(
             " ."
@@ -153,11 +151,11 @@ def _show_fields(content: MessageContent) -> tuple[ShownField, ...]:
     return tuple(header_fields)
 
 
-def _show_part(part: MimePart) -> ShownPart:
+def _show_part(parsed: ParsedMessage, part: MimePart) -> ShownPart:
     return ShownPart(
         ".".join(map(str, part.number)),
         get_media_type(part),
-        find_file_name(part),
+        find_file_name(parsed, part),
         part.octets,
         is_attachment(part),
         None if part.id is None else parameters.parse_content_id(part.id),

@@ -78,7 +78,7 @@ def build_tree(parsed: ParsedMessage) -> BodyNode:
             continue
         node = nodes[index] = BodyNode(
             get_media_type(part),
-            find_file_name(part),
+            find_file_name(parsed, part),
             (part.disposition or b"").decode("latin-1").lower(),
             "" if part.id is None else parameters.parse_content_id(part.id),
             [] if part.is_multipart else None,

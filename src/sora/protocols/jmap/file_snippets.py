@@ -15,11 +15,13 @@ _SEPARATOR: Final = " · "
 
 def show_file_matches(raw: bytes, texts: Mapping[int, str], terms: frozenset[SearchTerm]) -> str | None:
     """Return as HTML the names of the first files, each with the words around its match. `texts`: by part index."""
-    parts, previews = parse_message(raw).parts, []
+    parsed = parse_message(raw)
+    parts, previews = parsed.parts, []
     shown = [index for index in texts if index < len(parts)][:_FILES_MAX]
     for index in shown:
         share = PREVIEW_SIZE_MAX // len(shown) - len(_SEPARATOR.encode())
-        label = shorten_text(find_file_name(parts[index]) or get_media_type(parts[index]), share // 3) + ": "
+        name = find_file_name(parsed, parts[index]) or get_media_type(parts[index])
+        label = shorten_text(name, share // 3) + ": "
         if preview := mark_preview(texts[index], terms, share - len(label.encode("utf-8", "replace"))):
             previews.append(label + preview)
     return _SEPARATOR.join(previews) or None

@@ -178,7 +178,7 @@ def shorten_text(text: str, octets: int) -> str:
 def show_preview(raw: bytes, terms: frozenset[SearchTerm]) -> str | None:
     """Return the relevant part of a message's text, or of a named text file; None if they have no match."""
     parsed = parse_message(raw)
-    parts = [(find_file_name(part), part) for part in parsed.parts if is_text(part)]
+    parts = [(find_file_name(parsed, part), part) for part in parsed.parts if is_text(part)]
     for name, part in sorted(parts, key=lambda pair: bool(pair[0])):
         label = f"{shorten_text(name, FILE_NAME_MAX)}: " if name else ""
         size_max = PREVIEW_SIZE_MAX - len(label.encode("utf-8", "replace"))

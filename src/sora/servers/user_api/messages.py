@@ -150,7 +150,7 @@ def _extract_part(raw: bytes, number: str, download: bool, layout: ExcerptLayout
     if part is None:
         return None
     data = content.decode_part(part)
-    type, name = get_media_type(part), find_file_name(part)
+    type, name = get_media_type(part), find_file_name(content.parsed, part)
     if not download and part.type.lower() == b"text" and not is_attachment(part):
         charset = parameters.find_parameter(part.params, b"charset")
         return _Part(decode.decode_text(data, charset).encode("utf-8", "replace"), PLAIN_TEXT_TYPE, name, saved=False)
