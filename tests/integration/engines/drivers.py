@@ -92,13 +92,17 @@ class VirtualDisplay:
 
     def copy_html(self, markup: str) -> None:
         """Put HTML on the clipboard, as another program does."""
-        command = ("xclip", "-selection", "clipboard", "-target", "text/html")
+        self.copy_data(markup.encode(), "text/html")
+
+    def copy_data(self, data: bytes, media_type: str) -> None:
+        """Put octets of one type on the clipboard."""
+        command, text = ("xclip", "-selection", "clipboard", "-target", media_type), data.decode(errors="replace")
         # With the same content, nothing would tell when the new owner has taken over.
-        if self.run_program(*command, "-out") == markup:
+        if self.run_program(*command, "-out") == text:
             return
-        (file := self.home / "clipboard").write_text(markup)
+        (file := self.home / "clipboard").write_bytes(data)
         self._start_program(*command, "-quiet", str(file))
-        wait_until(lambda: self.run_program(*command, "-out") == markup, "the clipboard")
+        wait_until(lambda: self.run_program(*command, "-out") == text, "the clipboard")
 
 
 def _kill_group(pid: int) -> None:

@@ -14,6 +14,8 @@ class PasteCase(NamedTuple):
     clipboard: str = ""
     typed_after: str = ""
     is_undone: bool = False
+    is_double_clicked: bool = False
+    """Whether a double click selects the word in the brackets, after which browsers treat its spaces specially."""
 
 
 def _paste_back(letter: str) -> PasteCase:
@@ -46,6 +48,12 @@ PASTE_CASES: Final = {
         f"{words} return to {place}": _paste_back(around % selection)
         for place, around in _PLACES.items()
         for words, selection in _SELECTIONS.items()
+    },
+    **{
+        f"a double-clicked word returns to {place}": _paste_back(around % "Please [order] two chairs")._replace(
+            is_double_clicked=True
+        )
+        for place, around in _PLACES.items()
     },
     "a bold word returns": _paste_back("<div>Pay <b>[today]</b> please</div>"),
     "a part of a link returns": _paste_back('<div>See <a href="https://example.net/">our [new] shop</a> now</div>'),

@@ -1,10 +1,12 @@
 """Runs the table of `paste_cases.py` in each engine, with the real clipboard and the real keys."""
 
+import base64
 import json
 
 from tests.integration.engines.drivers import CHROMIUM, FIREFOX, WEBKIT
 from tests.integration.engines.paste_cases import PASTE_CASES, PasteCase
 from tests.integration.engines.window_user import WindowTests, WindowUser, write_query
+from tests.integration.webmail.sample_mail import PICTURE
 from tests.support.long import long_test
 from tests.support.waiting import wait_until
 
@@ -29,6 +31,11 @@ WRITE_LETTER = """((field, markup) => {
   window.pasted = null;
   field.onpaste = ({ clipboardData }) => (window.pasted = clipboardData.types.map((one) => clipboardData.getData(one)));
 })(%s, %s)"""
+TAKE_SELECTION = """((selection) => {
+  const [word, { x, y, width, height }] = [String(selection), selection.getRangeAt(0).getBoundingClientRect()];
+  selection.collapseToStart();
+  return [word, Math.round(x + width / 2), Math.round(y + height / 2)];
+})(getSelection())"""
 # Engines write different markup for the same look, so this returns the lines as they are laid out.
 DESCRIBE_LINES = """((field) => {
   const BOXES = "ol, ul, li, blockquote, table, tr, td, h1, h2";
@@ -60,6 +67,10 @@ def find_difference(user: WindowUser, case: PasteCase) -> str:
     """Paste into the open editor. Return a description of the letter if it looks wrong, or else an empty text."""
     expected = user.run(f"{WRITE_LETTER % (FIELD, json.dumps(case.result))}, {DESCRIBE_LINES % FIELD}")
     user.run(WRITE_LETTER % (FIELD, json.dumps(case.letter)))
+    if case.is_double_clicked:
+        word, x, y = user.run(TAKE_SELECTION)
+        user.double_click_at(x, y)
+        user.wait(f"String(getSelection()) === {json.dumps(word)}")
     if case.clipboard:
         user.display.copy_html(case.clipboard)
     else:
@@ -86,11 +97,23 @@ class PasteTableTests(WindowTests):
         if any(differences.values()):
             self.fail("".join(f"\n{name}: {text}" for name, text in differences.items() if text))
 
+    def send_screenshot(self, user: WindowUser) -> None:
+        user.run(WRITE_LETTER % (FIELD, json.dumps("<div>Look: []</div>")))
+        user.display.copy_data(base64.b64decode(PICTURE), "image/png")
+        user.press("Ctrl+v")
+        user.wait(f"{FIELD}.querySelector('img[data-cid]')")
+        for field, text in (("#write-to", "bob@example.net,"), ("#write-subject", "Screen")):
+            user.click_element(write_query(field))
+            user.press(*text)
+        user.click("Send", ".composer")
+        [sent] = wait_until(lambda: self.relay.received, "the message")
+        self.assertEqual([part.get_content_type() for part in sent.message.walk()].count("image/png"), 1)
+
     async def test_each_paste_has_its_result_in_webkit(self) -> None:
-        await self.visit(WEBKIT, self.run_table)
+        await self.visit(WEBKIT, self.run_table, self.send_screenshot)
 
     async def test_each_paste_has_its_result_in_firefox(self) -> None:
-        await self.visit(FIREFOX, self.run_table)
+        await self.visit(FIREFOX, self.run_table, self.send_screenshot)
 
     async def test_each_paste_has_its_result_in_chromium(self) -> None:
-        await self.visit(CHROMIUM, self.run_table)
+        await self.visit(CHROMIUM, self.run_table, self.send_screenshot)

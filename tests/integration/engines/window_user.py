@@ -143,6 +143,13 @@ class WindowUser:
 
         wait_until(try_click, f"a click on {expression}")
 
+    def double_click_at(self, x: int, y: int) -> None:
+        """Click twice on a place of the page."""
+        self.run("window.target = null")
+        steps = [{"type": "pointerMove", "x": x, "y": y, "duration": 0}]
+        steps += [{"type": kind, "button": 0} for kind in ("pointerDown", "pointerUp") * 2]
+        self._perform_actions("pointer", steps)
+
     def drag_element(self, source: str, target: str) -> None:
         """Drag with the display's own pointer, because drivers begin no drag."""
 

@@ -274,9 +274,16 @@ class Browser:
         self.use_mouse("mousePressed", x, y)
         self.use_mouse("mouseReleased", x, y)
 
-    def use_mouse(self, kind: str, x: float, y: float) -> None:
+    def use_mouse(self, kind: str, x: float, y: float, count: int = 1) -> None:
         """Send an event of the left button: `mousePressed`, `mouseMoved` or `mouseReleased`."""
-        self.ask("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=int(kind != "mouseMoved"))
+        clicks = 0 if kind == "mouseMoved" else count
+        self.ask("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=clicks)
+
+    def click_again(self, x: float, y: float) -> None:
+        """Complete a double click after the page has drawn the result of its first click."""
+        self.run("new Promise((done) => requestAnimationFrame(() => setTimeout(done)))")
+        for kind in ("mousePressed", "mouseReleased"):
+            self.use_mouse(kind, x, y, 2)
 
     def write(self, text: str) -> None:
         """Type a text where the focus is."""

@@ -9,6 +9,7 @@ MODULES = [
     "store.js",
     "jmap/connection.js",
     "mail/bulk.js",
+    "mail/emails.js",
     "mail/mailboxes.js",
     "mail/operations.js",
     "actions/performing.js",

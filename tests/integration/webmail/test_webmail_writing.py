@@ -178,6 +178,7 @@ class WritingTests(WebmailTests):
                 wait_for_keyword(user, "$forwarded")
             user.browser.errors.clear()
 
+        self.tables += '[submission]\nundo_delay = "0s"\n'
         await self.visit(visit)
 
     @long_test
@@ -419,6 +420,7 @@ class WritingTests(WebmailTests):
             self.assertIn("Yes, at ten.", self.send(user).get_body(("html", "plain")).get_content())
             wait_for_keyword(user, "$answered")
 
+        self.tables += '[submission]\nundo_delay = "0s"\n'
         await self.visit(visit)
 
     @long_test

@@ -169,6 +169,17 @@ class WebmailUser:
         """Click on a button or link by its text or title, where it is visible."""
         self.browser.use_mouse("mouseReleased", *self.press_on(label))
 
+    def double_click(self, label: str) -> None:
+        """Click twice on the place of a button or link, whatever is there after the first click."""
+        place = self.press_on(label)
+        self.browser.use_mouse("mouseReleased", *place)
+        self.browser.click_again(*place)
+
+    def call(self, method: str, **arguments: Any) -> Any:
+        """Call a JMAP method as another tab does, and return its answer."""
+        calling = f"it.changeObjects({json.dumps([method, arguments])})"
+        return self.browser.run(f"{write_import('jmap/connection.js')}.then((it) => {calling})")[0]
+
     def press_on(self, label: str) -> tuple[float, float]:
         """Press the mouse's button on a button or link without releasing it, and return the place."""
         find = _FIND % json.dumps(label)

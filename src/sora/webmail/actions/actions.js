@@ -15,7 +15,7 @@ import { WRITING } from "./writing.js";
  * @property {string} name its text is `action.NAME` in the files of texts
  * @property {string} [icon] the name of a drawing in views/icons.js
  * @property {string[]} [keys] such as "e", "#" or "g i", one key after the other
- * @property {boolean} [repeats] whether it runs again while its key is held down
+ * @property {boolean} [repeats] whether it runs again while its key is held down, and at each click of a double click
  * @property {boolean} [opensField] whether the user goes on to type; `run` then calls `holdKeysFor` before it waits
  * @property {(email?: import("../jmap/types.js").Email) => boolean} [when] whether it is possible now; always, if left out
  * @property {(email?: import("../jmap/types.js").Email) => boolean} [isOn] for a button that stays pressed: whether it is

@@ -5,6 +5,7 @@ import { go } from "../routes.js";
 import { afterDrawing, changed } from "../store.js";
 import { t } from "../texts/texts.js";
 import { closeDialog, dialog, openDialog } from "../views/dialog.js";
+import { actOnce } from "../views/gestures.js";
 import { icon } from "../views/icons.js";
 import { changeCards, findDefaultBook, listMembers, listPeople, makeMemberPatch, searchCards } from "./address-book.js";
 import { readName, readTitle } from "./cards.js";
@@ -20,7 +21,6 @@ let search = { id: "", text: "" };
 /** Ask for the name of a group; null: a new one. */
 export function nameGroup(group) {
   const submit = async (event) => {
-    event.preventDefault();
     const name = { full: event.target.elements.name.value.trim() };
     closeDialog();
     await attemptChange(async () => {
@@ -29,7 +29,7 @@ export function nameGroup(group) {
       go({ page: "contacts", query: (await changeCards({ create })).created.group.id });
     });
   };
-  const form = html`<form class="lines" @submit=${submit}>
+  const form = html`<form class="lines" @submit=${actOnce(submit)}>
     <label>${t("contacts.group-name")}
       <input name="name" dir="auto" required pattern=".*\\S.*" autofocus autocomplete="off"
         .defaultValue=${group ? readName(group) : ""}>

@@ -7,6 +7,7 @@ import { changed, state } from "../store.js";
 import { html, live, nothing } from "../templates.js";
 import { t } from "../texts/texts.js";
 import { closeDialog, dialog, openDialog } from "../views/dialog.js";
+import { actOnce } from "../views/gestures.js";
 import { icon } from "../views/icons.js";
 import { changeCards, createCards, destroyCards, fetchCards, findCard, listGroupsOf } from "./address-book.js";
 import { makeMemberPatch, refreshCards } from "./address-book.js";
@@ -82,13 +83,12 @@ async function previewMerging(ids) {
     <input type="radio" name="kept" .checked=${card === kept} @change=${() => ((kept = card), changed())}>
     <span><bdi>${readTitle(card)}</bdi> <span class="about">${listAddresses(card)[0] ?? ""}</span></span>
   </label>`;
-  const submit = (event) => {
-    event.preventDefault();
+  const submit = () => {
     closeDialog();
-    attemptChange(() => storeMerged(ids, kept.id));
+    return attemptChange(() => storeMerged(ids, kept.id));
   };
   const nameDropped = (dropped) => dropped.map((name) => (name === "birth" ? t("contacts.birthday") : name)).join(", ");
-  const content = ({ card, dropped }) => html`<form class="lines contact-import" @submit=${submit}>
+  const content = ({ card, dropped }) => html`<form class="lines contact-import" @submit=${actOnce(submit)}>
     <fieldset><legend>${t("contacts.merge-name")}</legend>${cards.map(choice)}</fieldset>
     <div class="merged">
       <p class="about">${describeWork(card)}</p>
@@ -126,7 +126,8 @@ export function selectionBar(people) {
   const merge = html`<button type="button" class="named" @click=${() => attemptChange(() => previewMerging(ids))}>
     ${t("contacts.merge")}
   </button>`;
-  const remove = html`<button type="button" class="quiet" title=${t("contacts.delete-selected")} @click=${() => deleteCards(ids)}>
+  const remove = html`<button type="button" class="quiet" title=${t("contacts.delete-selected")}
+    @click=${actOnce(() => deleteCards(ids))}>
     ${icon("trash")}<span class="spoken">${t("contacts.delete-selected")}</span>
   </button>`;
   return html`<div class="contact-selection">

@@ -1,10 +1,11 @@
 // Shows invitations and other news of calendars. This folder is loaded with the first one.
 
 import { withLinks } from "../content/links.js";
+import { Unreachable } from "../jmap/connection.js";
 import { html, nothing } from "../templates.js";
 import { describeFailure } from "../mail/changes.js";
 import { partUrl } from "../mail/emails.js";
-import { makeOwnAddressTest } from "../mail/identities.js";
+import { listIdentities, makeOwnAddressTest } from "../mail/identities.js";
 import { isOfOthers } from "../mail/mailboxes.js";
 import { notify } from "../notices.js";
 import { changed } from "../store.js";
@@ -13,7 +14,7 @@ import { formatRange, mediumDate } from "../times.js";
 import { askToConfirm } from "../views/confirm.js";
 import { icon } from "../views/icons.js";
 import { describeRepetition, findFirstStart } from "./repetition.js";
-import { answerEvent, ANSWERS, findAnswer, listAnswers, listGuests } from "./replying.js";
+import { answerEvent, ANSWERS, findAnswer, listAnswers, listGuests, separateDates } from "./replying.js";
 
 const KINDS = { REQUEST: "request", CANCEL: "cancel", REPLY: "reply", COUNTER: "counter", DECLINECOUNTER: "counter-declined" };
 const ATTENDEES_MAX = 30; // that are named
@@ -35,6 +36,8 @@ const GOOGLE_RULE = /-::~[:~]{10,}-/;
 const sending = new WeakSet();
 /** The rows with the facts of each event, which take long to write. */
 const factRows = new WeakMap();
+/** The events that get a card each, by the event of the calendar that has them. */
+const shownEvents = new WeakMap();
 
 const findSender = (email) => email.from?.[0]?.email.toLowerCase() ?? "";
 const joinAddresses = (people) => people.map(({ email }) => email).join(", ");
@@ -52,7 +55,8 @@ async function sendAnswer(email, shown, answer) {
   try {
     notify({ text: t("invitation.answered", { address: joinAddresses(await answerEvent(email, shown, answer)) }) });
   } catch (error) {
-    notify({ text: t("write.not-sent", { reason: describeFailure(error) }) });
+    const reason = describeFailure(error);
+    notify({ text: error instanceof Unreachable ? t("write.perhaps-sent") : t("write.not-sent", { reason }) });
   }
   sending.delete(event);
   changed();
@@ -60,7 +64,7 @@ async function sendAnswer(email, shown, answer) {
 
 function answerButtons(email, shown) {
   const answers = listAnswers(shown.event, email);
-  // An answer is for all dates, so none of them may be out of sight.
+  // An answer is for all dates of its card, so none of them may be out of sight.
   if (!answers.length || shown.event.changes.length > DATES_MAX) return nothing;
   const given = findAnswer(email, shown.position);
   const button = (answer) => html`<button type="button" class="named" aria-pressed=${given === answer}
@@ -246,6 +250,16 @@ function restCard(part, lines, text) {
   </section>`;
 }
 
+/** Return the events that get a card each. Too many dates share one, because further cards would not be shown. */
+function listShownEvents(event, email) {
+  if (!listIdentities().length) return [event];
+  if (!shownEvents.has(event)) {
+    const separated = separateDates(event, email);
+    shownEvents.set(event, separated.length > 1 && separated.length <= EVENTS_MAX ? separated : [event]);
+  }
+  return shownEvents.get(event);
+}
+
 /**
  * Return a card for each event of a message, and for all that is not shown as an event.
  * @param {import("../jmap/types.js").Email} email
@@ -260,7 +274,7 @@ export function calendarCards(email, own, others) {
   const identify = (event) => [event, ...event.changes].map(describe).join();
   let count = 0;
   return own.map(({ part, calendar: { events: all, zones, unread } }) => {
-    const events = all.filter((event) => isNew(identify(event)));
+    const events = all.filter((event) => isNew(identify(event))).flatMap((event) => listShownEvents(event, email));
     const shown = events.slice(0, Math.max(0, EVENTS_MAX - count));
     const cards = shown.map((event) => card(email, { event, zones, part, position: count++ }, others));
     const left = events.length - shown.length;

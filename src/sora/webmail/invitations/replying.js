@@ -25,6 +25,9 @@ const UPDATED_MAX = 30; // attendees to whom the page sends a new time
 
 /** @typedef {import("../content/calendar.js").CalendarEvent} CalendarEvent */
 
+/** The answer to each event that may have left. @type {WeakMap<CalendarEvent, {answer: string, emailId?: string}>} */
+const attempts = new WeakMap();
+
 /** Return a line in pieces that a calendar may have, without cutting a character (RFC 5545 3.1). */
 function foldLine(line) {
   const encoder = new TextEncoder();
@@ -66,6 +69,19 @@ function writeAttendee({ name, email }, parameters) {
 export function writeReply(event, zones, attendee, answer) {
   const own = writeAttendee(attendee, `PARTSTAT=${answer.toUpperCase()}`);
   return writeCalendar("REPLY", event, zones, (one) => [...repeatLines(one, REPEATED), own]);
+}
+
+/**
+ * Return the invitations in an event that are answered separately: each date that stands without its series, or to which the
+ * user is invited although the series does not name the user. An answer to the series leaves these dates out.
+ * @param {CalendarEvent} event
+ */
+export function separateDates(event, email) {
+  if (event.method !== "REQUEST") return [event];
+  const namesUser = (one) => one.attendees.some(makeOwnAddressTest(email));
+  const isSeparate = (one) => one.isOneDate && (event.isOneDate || (namesUser(one) && !namesUser(event)));
+  const dates = event.changes.filter(isSeparate).map((one) => ({ ...one, changes: [] }));
+  return [{ ...event, changes: event.changes.filter((one) => !isSeparate(one)) }, ...dates];
 }
 
 /** Return the possible answers: to an invitation, or as the organizer to a proposal. @param {CalendarEvent} event */
@@ -150,7 +166,10 @@ export async function answerEvent(email, { event, zones, position }, answer) {
     },
     bodyValues: { text: { value: subject }, calendar: { value: calendar } },
   };
-  await sendEmail(identity, content, email.id);
+  // After a lost answer of the server, the same answer continues the attempt.
+  if (attempts.get(event)?.answer !== answer) attempts.set(event, { answer });
+  await sendEmail(identity, content, email.id, attempts.get(event));
+  attempts.delete(event);
   const keywords = Object.fromEntries(ANSWERS.map((one) => [nameKeyword(one, position), one === answer || null]));
   if (speaksForOwner(email, event, from) && hasRight(email, "maySetKeywords")) await changeEmails([email.id], { keywords });
   return to;

@@ -16,12 +16,6 @@ import { forgetAccount, synchronize } from "./live.js";
  * @property {boolean} isStopped
  */
 
-/** Return the ids of all Emails that a filter finds. */
-export async function findEmailIds(filter) {
-  const [answer] = await call(["Email/query", { filter }]);
-  return answer.ids;
-}
-
 /** Return Emails as operations need them. */
 export async function readEmails(ids) {
   const emails = [];

@@ -2,7 +2,7 @@
 
 import { t } from "../texts/texts.js";
 import { changed, findStates, state } from "../store.js";
-import { accountId, accountOf, callEach, capability, listAccounts, MethodError } from "../jmap/connection.js";
+import { accountId, accountOf, callEach, capability, changeObjects, listAccounts, MethodError } from "../jmap/connection.js";
 
 /** The order of mailboxes with a role; all others follow by name. */
 const ROLES = ["inbox", "drafts", "sent", "archive", "junk", "trash"];
@@ -107,4 +107,24 @@ export function hasRight(email, right) {
 /** Whether the server lets users share mailboxes, and this user may share this one. */
 export function mayShare(mailbox) {
   return Boolean(mailbox.myRights.mayShare && capability("mail:share").mayShareMailboxes);
+}
+
+/**
+ * Create a mailbox, and return it. If the server's answer is lost, the list of mailboxes tells whether it was made.
+ * @param {{name: string, parentId: string | null}} place
+ */
+export async function createMailbox({ name, parentId }, account = accountOf(parentId ?? "")) {
+  const known = new Set(state.mailboxes.keys());
+  const create = { mailbox: { name, parentId, isSubscribed: true } };
+  const isMeant = (one) => !known.has(one.id) && accountOf(one.id) === account && one.parentId === parentId && one.name === name;
+  try {
+    const [{ created }] = await changeObjects(["Mailbox/set", { accountId: account, create }]);
+    await loadMailboxes().catch(() => {});
+    return state.mailboxes.get(created.mailbox.id);
+  } catch (error) {
+    await loadMailboxes().catch(() => {});
+    const made = [...state.mailboxes.values()].find(isMeant);
+    if (!made) throw error;
+    return made;
+  }
 }

@@ -1,7 +1,8 @@
 // The user's labels: their names and colours.
 
 import { performOnMany } from "../actions/performing.js";
-import { findLabel, HUES, LABEL_NAME_MAX, listLabels, loadLabels, provideLabel, storeLabel } from "../mail/labels.js";
+import { describeKeyword, findLabel, HUES, LABEL_NAME_MAX, listLabels } from "../mail/labels.js";
+import { loadLabels, provideLabel, storeLabel } from "../mail/labels.js";
 import { marking } from "../mail/operations.js";
 import { html, repeat } from "../templates.js";
 import { t } from "../texts/texts.js";
@@ -10,6 +11,12 @@ import { closeDialog, dialog, openDialog } from "../views/dialog.js";
 import { icon } from "../views/icons.js";
 import { labelChip } from "../views/labels.js";
 import { attempt } from "./section.js";
+
+/** Store what the user has changed of a label. Another device may have changed the rest. */
+function storeEdits(label, name, hue) {
+  const stored = describeKeyword(label.keyword);
+  return storeLabel(label.keyword, { name: name === label.name ? stored.name : name, hue: hue === label.hue ? stored.hue : hue });
+}
 
 /** Ask for the name and the colour of a label; null: a new one. */
 function editLabel(label) {
@@ -21,7 +28,7 @@ function editLabel(label) {
     event.preventDefault();
     const [name, hue] = [event.target.elements.name.value.trim(), Number(event.target.elements.hue.value)];
     closeDialog();
-    attempt(() => (label ? storeLabel(label.keyword, { name, hue: hue || label.hue }) : provideLabel(name, hue)));
+    attempt(() => (label ? storeEdits(label, name, hue || label.hue) : provideLabel(name, hue)));
   };
   const colour = (hue, at) => html`<input type="radio" name="hue" value=${hue} .checked=${hue === label?.hue}
     .style=${`--hue: ${hue}`} aria-label=${t("labels.colour-number", { number: at + 1 })}>`;

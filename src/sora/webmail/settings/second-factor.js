@@ -6,6 +6,7 @@ import { describeStepFailure, factorForm, recoveryCodes } from "../sign-in/facto
 import { changed } from "../store.js";
 import { t } from "../texts/texts.js";
 import { askToConfirm } from "../views/confirm.js";
+import { actOnce } from "../views/gestures.js";
 
 /** The server's list; null until it is read. */
 let listed = null;
@@ -42,6 +43,10 @@ export function openFactors() {
   return run(() => {});
 }
 
+function offerFactor() {
+  return run(async () => (offer = await requests.offerFactor(null)));
+}
+
 function add(request) {
   return run(async () => {
     codes = (await request()).recoveryCodes;
@@ -70,7 +75,7 @@ function buttons() {
     return factorForm(null, offer, add, cancel);
   }
   return html`<div class="buttons">
-    <button type="button" class="named" @click=${() => run(async () => (offer = await requests.offerFactor(null)))}>
+    <button type="button" class="named" @click=${actOnce(offerFactor)}>
       ${t("factor.add")}
     </button>
     ${listed.factors.length

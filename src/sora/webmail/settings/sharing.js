@@ -7,6 +7,7 @@ import { loadMailboxes, mailboxLabel, ownerName } from "../mail/mailboxes.js";
 import { changed, state } from "../store.js";
 import { t } from "../texts/texts.js";
 import { dialog, openDialog } from "../views/dialog.js";
+import { actOnce } from "../views/gestures.js";
 import { icon } from "../views/icons.js";
 import { awaitReload } from "./section.js";
 
@@ -139,10 +140,7 @@ class SharingDialog {
   draw() {
     if (!this.mailbox) return nothing;
     const shares = Object.entries(this.mailbox.shareWith ?? {});
-    const submit = (event) => {
-      event.preventDefault();
-      this.attempt(() => this.submit());
-    };
+    const submit = actOnce(() => this.attempt(() => this.submit()));
     const content = html`<form class="sharing" @submit=${submit}>
       <label>
         ${t("sharing.add")}

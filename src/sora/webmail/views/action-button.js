@@ -24,7 +24,7 @@ export function actionButton(name, { isNamed = false, email } = {}) {
   const kind = isNamed ? "named" : "quiet";
   const isPressed = action.isOn ? String(action.isOn(email)) : nothing;
   return html`<button type="button" class="${kind} ${name}" title=${title} aria-pressed=${isPressed}
-    @click=${() => action.run(email)}>
+    ?data-repeats=${action.repeats} @click=${() => action.run(email)}>
     ${action.icon ? icon(action.icon) : nothing}<span class=${isNamed ? "" : "spoken"}>${text}</span>
   </button>`;
 }

@@ -6,6 +6,7 @@ import { changed } from "../store.js";
 import { html, live, nothing, repeat } from "../templates.js";
 import { t } from "../texts/texts.js";
 import { closeDialog, dialog, openDialog } from "./dialog.js";
+import { actOnce } from "./gestures.js";
 import { icon } from "./icons.js";
 import { labelChip } from "./labels.js";
 
@@ -42,12 +43,11 @@ export function chooseLabels(conversations, isComplete) {
         changed();
       }
     };
-    const submit = (event) => {
-      event.preventDefault();
+    const submit = async () => {
       const [first] = findLabels();
       if (!isSearching) finish(changes);
       else if (first) finish(changes.set(first.keyword, true));
-      else create();
+      else await create();
     };
     const search = (event) => {
       typed = event.target.value;
@@ -67,14 +67,14 @@ export function chooseLabels(conversations, isComplete) {
           .indeterminate=${live(isMixed)} @change=${choose}>${labelChip(label)}
       </label>`;
     };
-    const content = (found) => html`<form class="lines label-chooser" @submit=${submit}>
+    const content = (found) => html`<form class="lines label-chooser" @submit=${actOnce(submit)}>
       <label>${t("labels.search")}
         <input name="name" dir="auto" autocomplete="off" autofocus maxlength=${LABEL_NAME_MAX} @input=${search}>
       </label>
       <div class="found">
         ${repeat(found, (label) => label.keyword, (label) => line(label, label === found[0]))}
         ${typed.trim() && found[0]?.name.toLowerCase() !== typed.trim().toLowerCase()
-          ? html`<button type="button" class="named ${found.length ? "" : "first"}" @click=${create}>
+          ? html`<button type="button" class="named ${found.length ? "" : "first"}" @click=${actOnce(create)}>
               ${icon("plus")}${t("labels.create", { name: typed.trim() })}
             </button>`
           : nothing}

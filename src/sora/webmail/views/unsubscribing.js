@@ -4,6 +4,7 @@ import { ask } from "../jmap/connection.js";
 import { html, nothing } from "../templates.js";
 import { notify } from "../notices.js";
 import { t } from "../texts/texts.js";
+import { actOnce } from "./gestures.js";
 
 const ONE_CLICK = /^\s*List-Unsubscribe=One-Click\s*$/i;
 
@@ -31,7 +32,7 @@ export function unsubscribeLink(email) {
   const target = findTarget(email);
   if (!target) return nothing;
   if (target.startsWith("https:") && ONE_CLICK.test(email["header:List-Unsubscribe-Post:asText"] ?? "")) {
-    return html`<button type="button" class="unsubscribe" title=${target} @click=${() => unsubscribe(email, target)}>
+    return html`<button type="button" class="unsubscribe" title=${target} @click=${actOnce(() => unsubscribe(email, target))}>
       ${t("unsubscribe.do")}
     </button>`;
   }
