@@ -3,6 +3,7 @@
 import os
 import re
 import shutil
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
@@ -75,12 +76,23 @@ def check_certificate(cert_file: Path, key_file: Path, hostname: str) -> Operato
 
 
 def find_certbot_certificate(hostname: str) -> OperatorCertificate | None:
-    """Return certbot's certificate for a host, or None."""
-    folder = LETSENCRYPT / "live" / hostname
-    try:
-        return check_certificate(folder / "fullchain.pem", folder / "privkey.pem", hostname)
-    except ConfigurationInvalid:
-        return None
+    """Return certbot's certificate for a host, or None. Its folder has the first of its names, or a chosen one.
+
+    Of several, the installed one stays while it is valid. A certificate from elsewhere is replaced only by that in the
+    host's own folder.
+    """
+    served, now = read_served_pair(hostname), datetime.now(UTC)
+    ranks: dict[OperatorCertificate, tuple[bool, bool, bool, datetime]] = {}
+    for folder in sorted((LETSENCRYPT / "live").glob("*")):
+        found = OperatorCertificate(folder / "fullchain.pem", folder / "privkey.pem")
+        pair = read_served_pair(hostname, (found.cert_file, found.key_file))
+        if pair is None or not os.access(found.key_file, os.R_OK):
+            continue
+        end, is_hosts_own, is_followed = pair.chain[0].not_valid_after_utc, folder.name == hostname, is_installed(found)
+        is_needed = served is None or is_self_made(served) or served.chain[0].not_valid_after_utc < now
+        if is_hosts_own or (end > now and (is_followed or is_needed)):
+            ranks[found] = end > now, is_followed, is_hosts_own, end
+    return max(ranks, key=ranks.__getitem__, default=None)
 
 
 def read_served_pair(hostname: str, files: tuple[Path, Path] | None = None) -> TlsKeyPair | None:
