@@ -107,6 +107,31 @@ class MonitoringTests(unittest.SynchronousTestCase):
         )
 
     @long_test
+    def test_dashboard_counts_a_dead_sora_and_no_other_program(self) -> None:
+        require("promtool")
+        [query] = [one for one in expressions(json.loads(DASHBOARD.read_text())["panels"]) if "up{" in one]
+        series = {
+            'up{job="node",instance="printer"}': "0x300",
+            'up{job="mail",instance="a"}': "1x20 0x280",
+            'sora_process_start_seconds{job="mail",instance="a"}': "5x20",
+        }
+        expected = [
+            {
+                "expr": re.sub(r"\$\w+", ".+", query),
+                "eval_time": time,
+                "exp_samples": [{"labels": "{}", "value": count}],
+            }
+            for time, count in (("10m", 0), ("5h", 1))
+        ]
+        inputs = [{"series": name, "values": values} for name, values in series.items()]
+        path = Path(self.mktemp())
+        path.write_text(
+            json.dumps({"tests": [{"interval": "1m", "input_series": inputs, "promql_expr_test": expected}]})
+        )
+        checked = subprocess.run(["promtool", "test", "rules", path], capture_output=True, check=False)
+        self.assertEqual(checked.returncode, 0, (checked.stdout + checked.stderr).decode())
+
+    @long_test
     def test_alert_rules_and_exported_metrics_pass_promtool(self) -> None:
         require("promtool")
         collect_metric_labels()
