@@ -1,8 +1,10 @@
 """The balances of imports from Maildirs and from files."""
 
+import tarfile
 from typing import Any
 
 from sora.admin.migration.bulk_command import format_balance
+from sora.core.flags import SEEN
 from sora.core.quota import QuotaLimits
 from sora.mail.account_report import AccountReport
 from sora.mail.storing.importing import IMPORT_ACTOR
@@ -95,6 +97,23 @@ class FileBalanceTests(AccountCase):
         return self.get_result(
             run.run_for_account(ANN, str(self.folder), lambda report: import_mail_files(run, chosen, report))
         )
+
+    def test_message_without_status_is_unread_if_any_message_of_its_mbox_has_one(self) -> None:
+        files = {"Late": ("", "", "Status: RO\n", ""), "Archive": ("", ""), "Replied": ("", "X-Status: A\n")}
+        separator = "From kim@example.net Tue Mar  3 10:00:00 2026"
+        with tarfile.open(self.folder / "mail.tar.gz", "w:gz") as archive:
+            for name, fields in files.items():
+                texts = (
+                    f"{separator}\nSubject: {number}\n{one}\nStatus: text\n\n" for number, one in enumerate(fields)
+                )
+                (self.made.path / name).write_text("".join(texts))
+                archive.add(self.made.path / name, name)
+        [remark] = self.run_import().remarks
+        self.assertRegex(remark, r"^[^,]*Archive: no message has a Status field")
+        importer = self.make_run().make_importer(self.account)
+        flags = {name: self.get_result(importer.read_flags(self.row(name))) for name in files}
+        seen = {name: [bool(found[uid][0] & SEEN) for uid in sorted(found)] for name, found in flags.items()}
+        self.assertEqual(seen, {"Late": [False, False, True, False], "Archive": [True] * 2, "Replied": [False] * 2})
 
     def test_dry_run_compares_the_files_with_the_account(self) -> None:
         self.assert_balance(self.run_import(dry_run=True), source=2, missing=2)

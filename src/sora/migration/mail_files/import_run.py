@@ -11,7 +11,7 @@ import attrs
 
 from sora.core.errors import OverQuota, SoraError
 from sora.core.ids import MailboxId
-from sora.mail.account_report import AccountReport, format_path
+from sora.mail.account_report import AccountReport, format_path, format_places
 from sora.mail.address_directory import provide_account
 from sora.mail.import_balance import OmissionReason
 from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name
@@ -35,6 +35,7 @@ from sora.storage.interfaces.model import InsertedMessage, MailboxRow
 PROCESSES_FROM_OCTETS: Final = 33_554_432
 """Octets of files from which other processes parse the messages."""
 _LABELS_SHOWN: Final = 20
+_UNFLAGGED_TEXT: Final = "no message has a Status field, so messages without flags count as read"
 _FOREIGN_LABELS_TEXT: Final = (
     "none of its labels is known as one of Gmail's own, and each is a mailbox: %s. If Gmail was in a language that is "
     "not known here, say what they mean, such as --label 'Ungelesen=unread'"
@@ -127,6 +128,8 @@ class _FilesImport:
         report = self._report
         if not (self._balance.messages.source or report.problems):
             report.add_problem(report.path, "there is no mail: no mbox, no .eml and no archive of them")
+        if files.unflagged_files:
+            report.add_remark(format_places(files.unflagged_files), _UNFLAGGED_TEXT)
         if self._foreign_labels and not self._knows_labels and self._options.into is None:
             labels = ", ".join(sorted(self._foreign_labels)[:_LABELS_SHOWN])
             report.add_remark(report.path, _FOREIGN_LABELS_TEXT % labels)

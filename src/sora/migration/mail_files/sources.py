@@ -5,11 +5,12 @@ The mailboxes get the names that they have in the mail program. Thunderbird keep
 `NAME` with such a file. The content of a file decides whether it is mail, because users choose the names.
 """
 
+import copy
 import io
 import os
 import re
 import unicodedata
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Final
 
@@ -111,7 +112,11 @@ class ImportSources:
         descriptor, size = self._open_file
         return self._done_octets + min(os.lseek(descriptor, 0, os.SEEK_CUR), size)
 
-    def iterate_files(self) -> Iterator[MailFile | SkippedFile]:
+    def copy_listing(self) -> "ImportSources":
+        """Return the same files, for a reader whose progress does not count here."""
+        return copy.copy(self)
+
+    def iterate_files(self) -> Generator[MailFile | SkippedFile, None, None]:
         """Yield the files with mail, and all others that are not empty."""
         for listed in self._files:
             if not isinstance(listed, ListedFile):
