@@ -12,7 +12,7 @@ from tests.ci.steps import StepFailed, StepRunner
 from tests.contained import FAILED_LOGS
 from tests.documentation.clean_debian import CleanDebian
 from tests.documentation.containers import PACKAGES as ENGINE_PACKAGES
-from tests.support.needs import NEEDS, list_packages
+from tests.support.needs import NEEDS, format_unpacking, list_packages
 from tests.support.programs import CHECKOUT, ProgramFailed
 
 USUAL_RELEASE: Final = "bookworm"
@@ -155,5 +155,6 @@ class StageRunner:
         if (debian := self._copy_minimal_debian("shipped")) is not None:
             packages, libraries = (" ".join(names) for names in list_packages(NEEDS))
             self._run_script(debian, f"{INSTALL} {packages} >/dev/null", "install the optional programs")
+            self._run_script(debian, format_unpacking(NEEDS), "unpack the programs that conflict with these")
             self._run_script(debian, f"{_INSTALL_LIBRARIES} {libraries}", "install the package's libraries")
         return debian

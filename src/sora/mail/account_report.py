@@ -49,11 +49,16 @@ class AccountReport:
         self.balance, self.mailboxes, self.known, self.problems, self.remarks = ImportBalance(), 0, 0, [], []
 
     def close_balance(self) -> None:
-        """Draw the verdict. Except in a dry run, whatever is missing is a problem, even if no reason is known."""
-        if self.balance is not None:
-            self.balance.draw_verdict(has_problems=bool(self.problems))
-            if (missing := self.balance.describe_missing()) and not (self.problems or self.balance.is_dry_run):
-                self.add_problem(self.path, f"{missing} were not copied: repeat the command")
+        """Draw the verdict. Except in a dry run, whatever is or may be missing is a problem, even without a reason."""
+        if self.balance is None:
+            return
+        self.balance.draw_verdict(has_problems=bool(self.problems))
+        if self.problems or self.balance.is_dry_run:
+            return
+        if missing := self.balance.describe_missing():
+            self.add_problem(self.path, f"{missing} were not copied: repeat the command")
+        elif self.balance.may_hide_mail:
+            self.add_problem(self.path, "it may have more mail than was copied: see the notes")
 
     def add_doubt(self, where: str, reason: str) -> None:
         """Add a reason why the source may have more than it shows."""

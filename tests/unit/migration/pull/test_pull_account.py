@@ -125,7 +125,10 @@ class HiddenMailTests(ServiceCase):
         self.assertEqual((self.pull(service, delete=True).deleted, self.count_mail()), (0, {"INBOX": 5}))
 
     def test_server_that_lists_no_inbox_may_hide_mail(self) -> None:
-        self.assertFalse(self.pull(ImapService(Work=[1])).open_balance().is_complete)
+        report = self.pull(ImapService(Work=[1]))
+        self.assertFalse(report.open_balance().is_complete)
+        self.assertIn("it may have more mail than was copied", report.problems[0])
+        self.assertEqual(self.pull(ImapService(Work=[1]), patterns=("Work",)).problems, [])
 
     def test_dry_run_gives_the_balance_without_downloading(self) -> None:
         self.pull(ImapService(INBOX=[1]))
@@ -133,6 +136,53 @@ class HiddenMailTests(ServiceCase):
         self.assert_balance(report := self.pull(service, dry_run=True), source=3, here=1, missing=2)
         self.assertEqual(report.open_balance().verdict, "2 messages and 1 mailboxes exist only at the source.")
         self.assertEqual((service.sent, self.count_mail()), ([], {"INBOX": 1}))
+
+
+class EmptySourceTests(ServiceCase):
+    """Ann's INBOX and Work were copied, and the source then shows less."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.pull(ImapService(INBOX=[1, 2], Work=[1]))
+
+    def assert_nothing_is_deleted(self, service: ImapService, cause: str, **options: bool) -> None:
+        for _ in range(2):
+            self.assertIn(cause, "".join(self.pull(service, delete=True, **options).problems))
+            self.assertEqual(self.count_mail(), {"INBOX": 2, "Work": 1})
+
+    def test_source_without_mailboxes_deletes_nothing(self) -> None:
+        self.assert_nothing_is_deleted(ImapService(), "no mailbox of this user")
+
+    def test_source_with_only_an_empty_inbox_deletes_nothing(self) -> None:
+        self.assert_nothing_is_deleted(service := ImapService(INBOX=[]), "no longer has Work")
+        service.uid_validity += 1
+        self.assert_nothing_is_deleted(service, "no longer has INBOX, Work")
+
+    def test_new_inbox_that_has_got_a_message_deletes_nothing(self) -> None:
+        service = ImapService(INBOX=[7])
+        service.uid_validity += 1
+        self.assert_nothing_is_deleted(service, "a new INBOX for this user, and none of Work")
+        self.assertEqual(self.pull(service).problems, [])
+
+    def test_public_mail_is_no_sign_of_the_user(self) -> None:
+        service = ImapService(**{"Public/News": [1]})
+        service.namespaces = '(("" "/")) NIL (("Public/" "/"))'
+        self.assert_nothing_is_deleted(service, "no mailbox of this user")
+        self.assert_nothing_is_deleted(service, "shows no mail of this user", shared=True)
+        self.assertEqual(self.pull(service, "administrator", shared=True).problems, [])
+
+    def test_mailboxes_that_the_user_has_emptied_are_emptied_here(self) -> None:
+        self.assert_balance(self.pull(ImapService(INBOX=[], Work=[]), delete=True))
+        self.assertEqual(self.count_mail(), {})
+
+    def test_problem_ends_when_the_copy_of_the_last_folder_is_emptied_here(self) -> None:
+        self.empty_mailbox("Work")
+        self.assert_balance(self.pull(ImapService(INBOX=[]), delete=True))
+
+    def test_server_that_has_rebuilt_all_mailboxes_is_followed(self) -> None:
+        service = ImapService(INBOX=[1, 2], Work=[1])
+        service.uid_validity += 1
+        self.assert_balance(self.pull(service, delete=True), source=3, here=3)
 
 
 class MailboxChoiceTests(ServiceCase):
