@@ -23,7 +23,7 @@ _BOTH = """
 base_dir = HERE/run
 state_dir = HERE/state
 log_path = HERE/log
-protocols = imap
+protocols = imap pop3
 listen = 127.0.0.1
 ssl = no
 first_valid_uid = 1
@@ -34,6 +34,7 @@ namespace inbox {; inbox = yes; separator = /; }
 namespace others {; type = shared; separator = /; list = children; subscriptions = no; }
 service anvil {; chroot =; }
 service imap-login {; chroot =; inet_listener imap {; port = PORT; }; }
+service pop3-login {; chroot =; inet_listener pop3 {; port = POP3; }; }
 """
 _PARTS = {
     "base": (
@@ -103,8 +104,32 @@ _PARTS = {
         "namespace inbox {; mail_path = ~/folders; mail_inbox_path = ~/mail; }",
     ),
     "names in UTF-8": ("mail_location = DRIVER:~/mail:UTF-8", "mailbox_list_utf8 = yes"),
+    "prefix by user": ("", ""),
+    "unlisted archive": (
+        """namespace old {; prefix = Old/; separator = /; list = no; location = maildir:~/old; }
+        plugin {; lazy_expunge = Old/Expunged; }""",
+        """namespace old {; prefix = Old/; separator = /; list = no; mail_driver = maildir; mail_path = ~/old; }
+        lazy_expunge_mailbox = Old/Expunged""",
+    ),
+    "automatic folder": ("namespace inbox {; mailbox Spam {; auto = subscribe; special_use = \\Junk; }; }",) * 2,
+    "POP3 ids of numbers": (
+        "protocol pop3 {; pop3_uidl_format = UID%u-%v; }",
+        "protocol pop3 {; pop3_uidl_format = UID%{uid}-%{uidvalidity}; }",
+    ),
+    "POP3 ids of GUIDs": ("pop3_uidl_format = %g", "pop3_uidl_format = %{guid}"),
+    "POP3 ids of files": ("pop3_uidl_format = %Mf", "pop3_uidl_format = %{filename | md5}"),
+    "panel scripts": (
+        "plugin {; sieve_before = HERE/mail/%u/before; }",
+        "sieve_script panel {; type = before; path = HERE/mail/%{user}/before; }",
+    ),
+    "script in a dictionary": (
+        "plugin {; sieve_before = dict:file:HERE/mail/scripts,,name=active; }",
+        "sieve_script panel {; type = before; driver = dict; name = active;dict file {; path = HERE/mail/scripts; }; }",
+    ),
+    "plus addressing": ("protocol lmtp {; lmtp_save_to_detail_mailbox = yes; }",) * 2,
+    "global rights": ("plugin {; acl = vfile:HERE/rights; }", "acl_global_path = HERE/rights"),
 }
-"""Settings for 2.3 and for 2.4. A semicolon stands for a line end."""
+"""Settings for 2.3 and for 2.4. A semicolon stands for a line end, and two commas for a semicolon."""
 _USER_ATTRIBUTES = (
     "userdb_mail_attribute_dict=file:~/own",
     "userdb_mail_attribute/dict=file userdb_mail_attribute/dict/file/driver=file "
@@ -119,6 +144,7 @@ class PanelDovecot:
 
     folder: Path
     port: int
+    pop3_port: int
     is_newer: bool
 
     @property
@@ -139,12 +165,14 @@ def start_panel_dovecot(folder: Path, users: list[str], driver: str, parts: list
     """Run Dovecot in an empty folder, with a mail format and some of `_PARTS`."""
     require("dovecot", "root")
     is_newer = not run("dovecot", "--version").stdout.startswith("2.3.")
-    dovecot, owner = PanelDovecot(folder, free_ports(1)[0], is_newer), pwd.getpwnam("mail")
+    dovecot, owner = PanelDovecot(folder, *free_ports(2), is_newer), pwd.getpwnam("mail")
     folder.chmod(0o755)
     (folder / "mail").mkdir()
     shutil.chown(folder / "mail", "mail")
+    (folder / "rights").touch()
     _write_keys(folder)
     fields = _USER_ATTRIBUTES[is_newer] * ("attributes by user" in parts)
+    fields += "userdb_namespace/inbox/prefix=INBOX/" * ("prefix by user" in parts)
     lines = [
         f"{user}:{{PLAIN}}secret:{owner.pw_uid}:{owner.pw_gid}::{folder}/mail/{user}::{fields}\n" for user in users
     ]
@@ -153,6 +181,7 @@ def start_panel_dovecot(folder: Path, users: list[str], driver: str, parts: list
     text = "\n".join([versions, _BOTH, *(_PARTS[part][is_newer] for part in ("base", *parts)), ""]).replace(";", "\n")
     plugins = " ".join(["acl", "quota", *filter(None, map(_PLUGINS.get, parts))])
     values = {"HERE": os.fspath(folder), "PORT": str(dovecot.port), "DRIVER": driver, "PLUGINS": plugins}
+    values |= {"POP3": str(dovecot.pop3_port), ",,": ";"}
     dovecot.config.write_text(re.sub("|".join(values), lambda match: values[match[0]], text))
     with (folder / "log").open("a") as log:
         process = subprocess.Popen(["dovecot", "-F", "-c", dovecot.config], stdout=log, stderr=log)

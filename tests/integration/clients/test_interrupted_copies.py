@@ -158,7 +158,7 @@ class InterruptedCopyTests(SynchronousTestCase):
         parts += [self.random.choice(quotas), self.random.choice(places), *["lazy_expunge"] * (seed % 3 != 0)]
         self.start_servers(driver, parts)
         self.old.run_doveadm("sieve", "put", "-u", self.ann, "-a", "rules", stdin="keep;")
-        for options in ((), ("--switch-to=",)):
+        for options in ((), ("--switch-to=", "--despite-sharing")):
             with self.old.sign_in(self.ann) as client:
                 self.change_mail(client, MESSAGES_PER_ROUND)
                 for name in FOLDERS:

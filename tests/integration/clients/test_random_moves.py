@@ -327,16 +327,15 @@ class RandomMoveTests(SynchronousTestCase):
 
     def test_home_as_maildir_moves_both_ways_and_what_stays_behind_is_named(self) -> None:
         self.start_servers(0, path="")
-        ann, bob = self.others
+        ann, _ = self.others
         run("doveadm", "-c", self.config, "sieve", "put", "-u", ann, "-a", "main", home=self.folder, stdin="discard;")
         with self.old.sign_in(ann) as client:
             client.run("CREATE INBOX.Bills")
         self.migrate("--switch-to=")
-        self.manage_scripts(ann, r'PUTSCRIPT "main" "require \"mailboxid\"; keep;"')
-        self.lab.admin("forwards", "set", "--config", str(self.lab.config), bob, "deputy@example.net")
+        refused, by_id = (rf'"require \"{name}\"; keep;"' for name in ("enclose", "mailboxid"))
+        self.manage_scripts(ann, f'PUTSCRIPT "main" {by_id}', f'PUTSCRIPT "spare" {refused}')
         output = self.migrate("--back", "--switch-to=")
-        self.assertRegex(output, f"{ann}: note: filter main: it stays behind.*mailboxid")
-        self.assertRegex(output, f"{bob}: note: forward: .*deputy@example.net")
+        self.assertRegex(output, f"{ann}: note: filter spare: it stays behind.*enclose")
         send_by_lmtp((HOST, self.old.lmtp), "shop@example.com", ann, b"Subject: new\r\n\r\ntext\r\n")
         with self.old.sign_in(ann) as client:
             self.assertEqual(self.old.read_mail(client, "INBOX"), [(b"new", False)])

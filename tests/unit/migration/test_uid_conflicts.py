@@ -7,7 +7,7 @@ from typing import Any
 
 from sora.core.ids import UID_MAX
 from sora.core.quota import QuotaLimits
-from sora.mail.storing.importing import MailboxExporter
+from sora.mail.storing.importing import IMPORT_ACTOR, MailboxExporter
 from sora.migration.maildir import import_mailbox, unique_ids
 from sora.migration.maildir.state_database import FILE_NAME, MaildirStateDatabase
 from sora.migration.uid_conflicts import LATE_UID_GAP
@@ -44,6 +44,15 @@ class MaildirConflictTests(ConflictCase):
     def run_round(self, **options: Any) -> dict[int, str]:
         self.assertEqual(self.import_maildir(**{"preserve_uids": True} | options).problems, [])
         return self.read_subjects()
+
+    def test_move_restores_the_pop3_ids_that_a_killed_renumbering_has_not_set(self) -> None:
+        self.add_files(1, 2)
+        self.run_round(is_part_of_move=True)
+        before = self.get_result(self.store.messages.read_foreign_unique_ids(self.row().id))
+        self.get_result(self.store.messages.move(self.row().id, [2], self.row().id, IMPORT_ACTOR))
+        self.run_round(is_part_of_move=True)
+        after = self.get_result(self.store.messages.read_foreign_unique_ids(self.row().id))
+        self.assertEqual([after.get(uid) for uid in self.list_uids()], [before[1], before[2]])
 
     def begin_conflict(self) -> list[Path]:
         """Let both sides assign UID 2 after a first round, and return the files 2 and 3."""

@@ -56,6 +56,9 @@ DEFAULT_STAGING: Final = "/var/lib/sora/dovecot"
 )
 @click.option("--back", is_flag=True, help="Move users back to Dovecot, with its name in --switch-to.")
 @click.option("--despite-problems", "despite", is_flag=True, help="Also switch users with mail that cannot be copied.")
+@click.option(
+    "--despite-sharing", is_flag=True, help="Also switch users who share mailboxes with people on the old server."
+)
 @dry_run_option
 @progress_option
 @json_option
@@ -72,6 +75,7 @@ def migrate_dovecot(
     backend: str | None,
     back: bool,
     despite: bool,
+    despite_sharing: bool,
     message_max: int | None,
     dry_run: bool,
     as_json: bool,
@@ -95,7 +99,14 @@ def migrate_dovecot(
     if everybody is bool(users):
         raise click.UsageError("name users with --user, or use --all")
     configuration = invocation.load_configuration()
-    plan = _make_plan(configuration.list_backend_names(), backend, back=back, despite=despite, dry_run=dry_run)
+    plan = _make_plan(
+        configuration.list_backend_names(),
+        backend,
+        back=back,
+        despite=despite,
+        despite_sharing=despite_sharing,
+        dry_run=dry_run,
+    )
     remove_private_folders(staging)
     source = doveadm.Dovecot(dovecot_config)
     try:
@@ -127,27 +138,27 @@ def migrate_dovecot(
                 f"{format_places(omitted)}"
             )
         if plan is not None:
-            return await moves.move_users(tools, list(map(parse_listed_address, user_names)), plan)
+            return await moves.AccountMoves(tools, plan).move_users(list(map(parse_listed_address, user_names)))
         return await run.run_for_all([(user, "Dovecot") for user in user_names], tools.copy_user)
 
     run_bulk_command(invocation, work, as_json=as_json, jobs=jobs, progress=progress)
 
 
 def _make_plan(
-    backends: Collection[str], backend: str | None, *, back: bool, despite: bool, dry_run: bool
+    backends: Collection[str], backend: str | None, *, back: bool, despite: bool, despite_sharing: bool, dry_run: bool
 ) -> "MovePlan | None":
     """Return the plan for a switch to another server, or None without `--switch-to`. Raises `click.UsageError`."""
     from sora.migration.dovecot.moves import MovePlan
 
     if backend is None:
-        if back or despite:
-            raise click.UsageError("--back and --despite-problems go with --switch-to")
+        if back or despite or despite_sharing:
+            raise click.UsageError("--back, --despite-problems and --despite-sharing go with --switch-to")
         return None
     if dry_run:
         raise click.UsageError("--dry-run only shows what would be copied, and switches nobody: leave out --switch-to")
     if backend and backends and backend not in backends:
         raise click.UsageError(f"no proxy has {backend} behind it; --switch-to accepts {', '.join(sorted(backends))}")
-    return MovePlan(backend=backend, to_dovecot=back, ignores_problems=despite)
+    return MovePlan(backend=backend, to_dovecot=back, ignores_problems=despite, ignores_sharing=despite_sharing)
 
 
 def _print_step(user: str, text: str, *, as_json: bool) -> None:

@@ -2,8 +2,12 @@
 
 import re
 from collections.abc import Iterable, Mapping
+from typing import Final
 
 import attrs
+
+_OWNER_VARIABLES: Final = (("u", "n", "user", "username"), ("d", "domain"))
+"""The variables for a user's name and for the domain in the prefix of a namespace, in Dovecot 2.3 and 2.4."""
 
 
 @attrs.frozen
@@ -39,9 +43,23 @@ class DovecotSection:
         return self.settings.get("list") != "no"
 
     @property
+    def has_unlisted_mail(self) -> bool:
+        """Whether a namespace has private mail of its own that no list of all mailboxes shows."""
+        return self.has_other_mail and not (self.is_listed or self.is_shared)
+
+    @property
     def fixed_prefix(self) -> str:
         """The prefix of a namespace, up to the variable for another user's name."""
         return re.split(r"[%$]", self.settings.get("prefix", ""))[0]
+
+    def find_owner(self, mailbox: str) -> str | None:
+        """Return the user who owns a mailbox of a shared namespace, by the variables in the prefix; else None."""
+        prefix, parts = self.settings.get("prefix", ""), {}
+        levels = zip(prefix.split(prefix[-1:] or "/")[:-1], mailbox.split(prefix[-1:] or "/"), strict=False)
+        for variable, level in levels if self.settings.get("type") == "shared" else ():
+            parts[variable.lstrip("%$")] = level
+        name, domain = (next(filter(None, map(parts.get, keys)), None) for keys in _OWNER_VARIABLES)
+        return f"{name}@{domain}" if name and domain and "@" not in name else name
 
 
 @attrs.frozen
@@ -66,46 +84,65 @@ class DovecotNamespaces:
         return found
 
 
-def merge_namespaces(configured: Iterable[DovecotSection], user_fields: Mapping[str, str]) -> DovecotNamespaces:
-    """Return the enabled namespaces. The user database can change the configured ones, and add others."""
+@attrs.frozen
+class DovecotConfiguration:
+    """The output of `doveadm config`."""
+
+    settings: dict[str, str] = attrs.field(factory=dict, repr=False)
+    """The settings by the keys of the option `-o`, such as `plugin/quota`. `dict file {` gives `dict=file`."""
+    sections: list[DovecotSection] = attrs.field(factory=list, repr=False)
+    """The sections at any depth. Their keys lack the kind of the section, which Dovecot 2.4 may put before them."""
+
+    @property
+    def plugins(self) -> frozenset[str]:
+        """The mail plugins. Dovecot 2.4 can have a section for them, with lines such as `mail_crypt = no`."""
+        switches = {key.partition("/")[2]: on for key, on in self.settings.items() if key.startswith("mail_plugins/")}
+        names = re.findall(r"\w+", self.settings.get("mail_plugins", ""))
+        return frozenset(name for name in (*names, *switches) if switches.get(name) != "no")
+
+
+def parse_doveadm_config(text: str) -> DovecotConfiguration:
+    """Parse the output of `doveadm config`, of Dovecot 2.3 or 2.4."""
+    parsed = DovecotConfiguration()
+    opened = [("", DovecotSection("", ""))]
+    for line in map(str.strip, text.splitlines()):
+        path, section = opened[-1]
+        key, sign, value = line.partition(" =")
+        if sign:
+            parsed.settings[path + key] = section.settings[key.removeprefix(f"{section.kind}_")] = _unquote(value)
+        elif line.endswith("{"):
+            kind, _, name = line[:-1].partition(" ")
+            parsed.sections.append(inner := DovecotSection(kind, _unquote(name), parent=section.name))
+            if inner.name or path + kind not in parsed.settings:
+                parsed.settings[path + kind] = inner.name
+            opened.append((path + (f"{kind}/{inner.name}/" if inner.name else f"{kind}/"), inner))
+        elif line == "}" and len(opened) > 1:
+            opened.pop()
+    return parsed
+
+
+def _unquote(text: str) -> str:
+    text = text.strip()
+    return re.sub(r'\\(["\\])', r"\1", text[1:-1]) if len(text) > 1 and text[0] == text[-1] == '"' else text
+
+
+def merge_sections(
+    kind: str, configured: Iterable[DovecotSection], user_fields: Mapping[str, str]
+) -> list[DovecotSection]:
+    """Return a user's sections of a kind. The user database can change the configured ones, and add others."""
     # Several sections can be without a name.
     merged = [attrs.evolve(section, settings=dict(section.settings)) for section in configured]
     for key, value in user_fields.items():
-        if match := re.fullmatch(r"namespace/([^/]+)/(?:namespace_)?(\w+)", key):
-            if all(section.name != match[1] for section in merged):
-                merged.append(DovecotSection("namespace", match[1]))
-            next(section for section in merged if section.name == match[1]).settings[match[2]] = value
+        start, name, setting = [*key.split("/", 2), "", ""][:3]
+        if start == kind and name and setting and "/" not in setting:
+            if all(section.name != name for section in merged):
+                merged.append(DovecotSection(kind, name))
+            section = next(section for section in merged if section.name == name)
+            section.settings[setting.removeprefix(f"{kind}_")] = value
+    return merged
+
+
+def merge_namespaces(configured: Iterable[DovecotSection], user_fields: Mapping[str, str]) -> DovecotNamespaces:
+    """Return the enabled namespaces of a user."""
+    merged = merge_sections("namespace", configured, user_fields)
     return DovecotNamespaces(tuple(section for section in merged if section.settings.get("disabled") != "yes"))
-
-
-def parse_settings(text: str) -> dict[str, str]:
-    """Parse the output of `doveadm config` into the keys of its option `-o`. `dict file {` gives `dict=file`."""
-    settings, prefixes = {}, [""]
-    for line in map(str.strip, text.splitlines()):
-        key, sign, value = line.partition(" =")
-        if sign:
-            settings[prefixes[-1] + key] = value.strip().strip('"')
-        elif line.endswith("{"):
-            kind, _, name = line[:-1].partition(" ")
-            settings[prefixes[-1] + kind] = name = name.strip().strip('"')
-            prefixes.append(prefixes[-1] + (f"{kind}/{name}/" if name else f"{kind}/"))
-        elif line == "}" and len(prefixes) > 1:
-            prefixes.pop()
-    return settings
-
-
-def parse_sections(text: str) -> list[DovecotSection]:
-    """Parse the output of `doveadm config`. Dovecot 2.4 may begin a key with the kind of its section."""
-    sections: list[DovecotSection] = []
-    opened: list[DovecotSection] = []
-    for line in map(str.strip, text.splitlines()):
-        key, sign, value = line.partition(" =")
-        if sign and opened:
-            opened[-1].settings[key.removeprefix(f"{opened[-1].kind}_")] = value.strip().strip('"')
-        elif line.endswith("{") and not sign:
-            kind, _, name = line[:-1].partition(" ")
-            opened.append(DovecotSection(kind, name.strip().strip('"'), parent=opened[-1].name if opened else ""))
-            sections.append(opened[-1])
-        elif line == "}":
-            del opened[-1:]
-    return sections

@@ -20,11 +20,11 @@ import attrs
 from sora.core.mailbox.names import INBOX
 from sora.mail.account_report import format_path
 from sora.migration.dovecot.config import (
+    DovecotConfiguration,
     DovecotNamespaces,
     DovecotSection,
     merge_namespaces,
-    parse_sections,
-    parse_settings,
+    parse_doveadm_config,
 )
 from sora.migration.dovecot.mbox_twins import GUID_FIELDS, may_be_mbox, refuse_unequal_twins
 from sora.migration.dovecot.source_shield import (
@@ -35,7 +35,13 @@ from sora.migration.dovecot.source_shield import (
     is_newer_dovecot,
     refuse_outranking_sections,
 )
-from sora.migration.dovecot.staged_copy import discard_inbox, has_record, lock_copy
+from sora.migration.dovecot.staged_copy import (
+    discard_inbox,
+    discard_nested_folders,
+    has_prefixed_folders,
+    has_record,
+    lock_copy,
+)
 from sora.migration.maildir import uidlist
 from sora.migration.maildir.folder_names import FolderLayout
 from sora.migration.safe_files import PathUnreadable
@@ -107,6 +113,17 @@ _ERRORS_BY_EXIT_CODE: Final = {
 
 
 @attrs.frozen
+class DovecotRights:
+    """An entry in the access control list of a mailbox."""
+
+    grantee: str
+    is_global: bool
+    """Whether it comes from the file of global rights."""
+    rights: tuple[str, ...]
+    """The names of the rights; denied ones have a minus."""
+
+
+@attrs.frozen
 class DovecotMailLocation:
     """Where the mail and the filter scripts of a Dovecot user are."""
 
@@ -127,9 +144,9 @@ class Dovecot:
     def __init__(self, configuration: str | None) -> None:
         """Use a configuration file; None stands for Dovecot's default."""
         self._command = ["doveadm", *(["-c", configuration] if configuration is not None else [])]
-        self._plugins: frozenset[str] | None = None
-        self._sections: list[DovecotSection] | None = None
-        self._settings: dict[str, str] | None = None
+        self._configurations: dict[str, DovecotConfiguration] = {}
+        self._user_fields: dict[str, dict[str, str]] = {}
+        """The last answer of the user database for each user."""
 
     def run_doveadm(
         self,
@@ -184,11 +201,14 @@ class Dovecot:
 
     def _run_dsync(
         self,
+        user: str,
+        copy: str,
         arguments: Sequence[str],
         run: Callable[[Sequence[str]], str] | None = None,
         runs_max: int = _DSYNC_RUNS_MAX,
     ) -> None:
-        prefixes = {namespace.fixed_prefix: namespace.name for namespace in self.list_sections("namespace")}
+        namespaces = self.find_namespaces() if has_prefixed_folders(copy) else self._find_user_namespaces(user)
+        prefixes = {namespace.fixed_prefix: namespace.name for namespace in namespaces.sections}
         if "" not in prefixes and (name := prefixes.get("INBOX.") or prefixes.get("INBOX/")):
             # With this prefix, dsync fails with "INBOX can't be deleted". The folders have the same names without it.
             arguments = ["-o", f"namespace/{name}/prefix=", *arguments]
@@ -223,7 +243,12 @@ class Dovecot:
 
     def ask_user_fields(self, user: str) -> dict[str, str]:
         """Return what Dovecot's user database has for a user. Raises `PathUnreadable`."""
-        return dict(line.split("\t", 1) for line in self.run_doveadm(["user", user]).splitlines() if "\t" in line)
+        lines = self.run_doveadm(["user", user]).splitlines()
+        fields = self._user_fields[user] = dict(line.split("\t", 1) for line in lines if "\t" in line)
+        return fields
+
+    def _find_user_namespaces(self, user: str) -> DovecotNamespaces:
+        return self.find_namespaces(self._user_fields.get(user) or self.ask_user_fields(user))
 
     def ask_user_name(self, name: str) -> str | None:
         """Return the name that Dovecot gives to a user who signs in with `name`; None if there is no such user.
@@ -283,6 +308,11 @@ class Dovecot:
         """Return the separator of a namespace that sets none: a dot for the layout Maildir++, and else a slash."""
         return "." if "/.x.y/" in self._ask_control_folder(user, f"{prefix}x.y") + "/" else "/"
 
+    def has_utf8_folders(self, user: str) -> bool:
+        """Tell whether Dovecot spells the folders of a user's Maildir in UTF-8, and not in modified UTF-7."""
+        name = f"{self._find_user_namespaces(user).main.fixed_prefix}x&y"
+        return self._ask_control_folder(user, name).endswith("x&y")
+
     def _ask_control_folder(self, user: str, mailbox: str) -> str:
         """Return the folder with the UID list of a mailbox; empty if the name belongs to no namespace."""
         try:
@@ -292,20 +322,18 @@ class Dovecot:
 
     def _ask_plugins(self) -> frozenset[str]:
         """Return the names of the mail plugins that Dovecot loads."""
-        if self._plugins is None:
-            try:
-                answer = self.run_doveadm(["config", "-h", "mail_plugins"])
-                # Dovecot 2.4 can have lines such as `mail_crypt = no`.
-                self._plugins = frozenset(re.findall(r"\w+", re.sub(r"\w+ ?= ?no\b", "", answer)))
-            except PathUnreadable:
-                self._plugins = frozenset()
-        return self._plugins
+        plugins: frozenset[str] = frozenset()
+        with suppress(PathUnreadable):
+            plugins = self.ask_configuration().plugins
+            plugins |= self.ask_configuration("doveadm").plugins
+        return plugins
 
-    def ask_settings(self) -> Mapping[str, str]:
-        """Return the configuration of `doveadm`, by paths such as `plugin/quota`. Raises `PathUnreadable`."""
-        if self._settings is None:
-            self._settings = parse_settings(self.run_doveadm(["config", "-f", "protocol=doveadm", "-n"]))
-        return self._settings
+    def ask_configuration(self, protocol: str = "") -> DovecotConfiguration:
+        """Return the settings that differ from the defaults, as a protocol has them. Raises `PathUnreadable`."""
+        if protocol not in self._configurations:
+            answer = self.run_doveadm(["config", *(["-f", f"protocol={protocol}"] if protocol else []), "-n"])
+            self._configurations[protocol] = parse_doveadm_config(answer)
+        return self._configurations[protocol]
 
     def _copy_mail(self, user: str, path: str, fields: Mapping[str, str]) -> None:
         """Create or update a Maildir copy of a user's mail, with the same UIDs and unencrypted, uncompressed messages.
@@ -332,19 +360,21 @@ class Dovecot:
                         return self.run_doveadm([*overrides, *arguments], limit=None, lock=copy)
 
                 try:
-                    self._run_dsync(command, run_shielded)
+                    self._run_dsync(user, path, command, run_shielded)
                 except DsyncRefusesInbox:
                     if has_record(copy) and not self.count_mail(user)[1]:
                         raise PathUnreadable("the mail of the earlier runs is gone; is its disk mounted?") from None
                     discard_inbox(copy)
-                    self._run_dsync(command, run_shielded)
+                    self._run_dsync(user, path, command, run_shielded)
+                if is_newer_dovecot(fields):
+                    discard_nested_folders(copy)
         except OSError as error:
             raise PathUnreadable(f"the copy {format_path(path)} cannot be made: {error.strerror}") from None
 
     def _list_guids(self, user: str) -> str:
         """Return a table with the `GUID_FIELDS` of a user's own messages."""
         fetch, tables = ["-f", "tab", "fetch", "-u", user, "--", GUID_FIELDS, "mailbox"], []
-        for pattern in self._list_own_patterns():
+        for pattern in self._list_own_patterns(user):
             try:
                 tables.append(self._run_for_mailboxes([*fetch, pattern]))
             except (DoveadmRefusesData, DoveadmLacksMailbox):
@@ -356,7 +386,7 @@ class Dovecot:
 
     def _make_shield(self, user: str, fields: Mapping[str, str]) -> SourceShield:
         try:
-            settings = self.ask_settings()
+            settings = self.ask_configuration("doveadm").settings
         except PathUnreadable as error:
             raise PathUnreadable(
                 f"nothing is copied, because the mailbox attributes cannot be found: {error}"
@@ -370,25 +400,32 @@ class Dovecot:
             is_encrypted=_ENCRYPTION in self._ask_plugins(),
         )
 
-    def _list_own_patterns(self) -> list[str]:
+    def _list_own_patterns(self, user: str) -> list[str]:
         """Return patterns that together match a user's mailboxes: `*` matches none in a namespace with a prefix."""
-        prefix = self.find_namespaces().main.fixed_prefix
+        prefix = self._find_user_namespaces(user).main.fixed_prefix
         return ["*", INBOX, f"{prefix}*"] if prefix else ["*"]
 
     def count_mail(self, user: str) -> tuple[int, int, int]:
         """Return the numbers of mailboxes, messages and octets of a user. Raises `PathUnreadable`."""
-        command = ["-f", "tab", "mailbox", "status", "-u", user, "messages vsize", *self._list_own_patterns()]
+        command = ["-f", "tab", "mailbox", "status", "-u", user, "messages vsize", *self._list_own_patterns(user)]
         # The first line has the names of the columns. INBOX can match several patterns.
         rows = [line.split("\t")[-2:] for line in set(self._run_for_mailboxes(command).splitlines()[1:])]
         return len(rows), sum(int(row[0]) for row in rows), sum(int(row[1]) for row in rows)
 
-    def count_messages(self, user: str, user_fields: Mapping[str, str] | None = None) -> dict[str, int]:
-        """Return the number of messages in each mailbox of the listed namespaces. Raises `PathUnreadable`."""
-        # A pattern stays within one namespace.
-        listed = [namespace for namespace in self.find_namespaces(user_fields).sections if namespace.is_listed]
-        patterns = sorted({"*", *(f"{namespace.fixed_prefix}*" for namespace in listed)})
-        answer = self._run_for_mailboxes(["-f", "tab", "mailbox", "status", "-u", user, "messages", *patterns])
+    def count_messages(self, user: str) -> dict[str, int]:
+        """Return the numbers of messages in all mailboxes that are listed or private. Raises `PathUnreadable`."""
+        namespaces = self._find_user_namespaces(user).sections
+        # A pattern stays within one namespace, and an unlisted one answers only a call that has no other pattern.
+        calls = [sorted({"*", *(f"{one.fixed_prefix}*" for one in namespaces if one.is_listed)})]
+        calls += [[f"{one.fixed_prefix}*"] for one in namespaces if one.has_unlisted_mail]
+        command = ["-f", "tab", "mailbox", "status", "-u", user, "messages"]
+        answer = "\n".join(self._run_for_mailboxes([*command, *patterns]) for patterns in calls)
         return {name: int(count) for name, count in re.findall(r"(?m)^([^\t\n]+)\t(\d+)", answer)}
+
+    def fetch_inbox_field(self, user: str, field: str) -> dict[int, str]:
+        """Return a field, such as `guid`, of the messages in INBOX by their UIDs. Raises `PathUnreadable`."""
+        answer = self.run_doveadm(["-f", "tab", "fetch", "-u", user, f"uid {field}", "mailbox", INBOX], limit=None)
+        return {int(uid): value for uid, value in re.findall(r"(?m)^(\d+)\t(.+)$", answer)}
 
     def ask_quota_limits(self, user: str) -> dict[str, list[int]]:
         """Return the limits of a user's quotas for STORAGE, in KiB, and for MESSAGE. Raises `PathUnreadable`.
@@ -409,9 +446,7 @@ class Dovecot:
 
     def list_sections(self, kind: str) -> list[DovecotSection]:
         """Return the sections of a kind in Dovecot's configuration, at any depth. Raises `PathUnreadable`."""
-        if self._sections is None:
-            self._sections = parse_sections(self.run_doveadm(["config", "-n"]))
-        return [section for section in self._sections if section.kind == kind]
+        return [section for section in self.ask_configuration().sections if section.kind == kind]
 
     def find_namespaces(self, user_fields: Mapping[str, str] | None = None) -> DovecotNamespaces:
         """Return the namespaces of a user; without the fields, those of the configuration. Raises `PathUnreadable`."""
@@ -430,7 +465,7 @@ class Dovecot:
 
     def assign_uids(self, user: str) -> None:
         """Make Dovecot assign UIDs to all new messages of a user. Raises `PathUnreadable`."""
-        for pattern in self._list_own_patterns():
+        for pattern in self._list_own_patterns(user):
             self._run_for_mailboxes(["search", "-u", user, "mailbox", pattern, "uid", "1"])
 
     # ------------------------------------------------------------ moving
@@ -450,7 +485,7 @@ class Dovecot:
 
         The mailboxes are then added to that set. Raises `PathUnreadable`.
         """
-        namespaces = self.find_namespaces()
+        namespaces = self._find_user_namespaces(user)
         for name in self.run_doveadm([*_REAL_FOLDER_OPTIONS, "mailbox", "list", "-u", user]).splitlines():
             if name not in raised_mailboxes and not namespaces.find_namespace(name).is_shared:
                 with suppress(DoveadmLacksMailbox):
@@ -462,13 +497,18 @@ class Dovecot:
 
         Otherwise the next delivery would hide changed flags for a while.
         """
-        for pattern in self._list_own_patterns():
+        for pattern in self._list_own_patterns(user):
             self._run_for_mailboxes(["index", "-u", user, pattern])
 
-    def list_grantees(self, user: str, mailbox: str) -> list[str]:
-        """Return the identifiers in the access control list of a mailbox. Raises `PathUnreadable`."""
+    def list_rights(self, user: str, mailbox: str) -> list[DovecotRights]:
+        """Return the access control list of a mailbox, with the global entries. Raises `PathUnreadable`."""
         lines = self.run_doveadm(["-f", "tab", "acl", "get", "-u", user, "--", mailbox]).splitlines()[1:]
-        return [grantee for grantee, is_global, *_ in (line.split("\t") for line in lines if line) if not is_global]
+        rows = (f"{line}\t\t".split("\t") for line in lines if line)
+        return [DovecotRights(grantee, bool(is_global), tuple(words.split())) for grantee, is_global, words, *_ in rows]
+
+    def list_grantees(self, user: str, mailbox: str) -> list[str]:
+        """Return the identifiers in the mailbox's own access control list. Raises `PathUnreadable`."""
+        return [entry.grantee for entry in self.list_rights(user, mailbox) if not entry.is_global]
 
     def set_rights(self, user: str, mailbox: str, grantee: str, rights: Sequence[str]) -> None:
         """Replace the rights and denials of a grantee; without any, remove its entry. Raises `PathUnreadable`."""
@@ -493,12 +533,12 @@ class Dovecot:
         # After an interrupted restore, dsync may need a run for each mailbox that it replaces.
         runs_max = _DSYNC_RUNS_MAX + len(list(Path(path).glob(".*")))
         try:
-            self._run_dsync(command, runs_max=runs_max)
+            self._run_dsync(user, path, command, runs_max=runs_max)
         except DsyncRefusesInbox:
             if self.count_messages(user).get(INBOX) != 0:
                 raise
             self._forget_inbox_uids(user)
-            self._run_dsync(command, runs_max=runs_max)
+            self._run_dsync(user, path, command, runs_max=runs_max)
 
     def _forget_inbox_uids(self, user: str) -> None:
         """Delete the UID list and the indexes of a Maildir's INBOX that dsync has emptied, so that it can fill it."""

@@ -19,16 +19,18 @@ from sora.mail.storing.importing import ExportedMessage, MailboxExporter
 from sora.migration.bulk_run import BulkRun
 from sora.migration.dovecot.doveadm import Dovecot, DovecotMailLocation
 from sora.migration.dovecot.rights_return import RightsReturn
-from sora.migration.dovecot.scripts import DovecotScripts
+from sora.migration.dovecot.routes import RouteComparison
+from sora.migration.dovecot.scripts_return import ScriptsReturn
+from sora.migration.dovecot.server_rights import find_lost_denials
 from sora.migration.dovecot.staged_copy import adopt_return_copy, make_return_copy
 from sora.migration.dovecot.survey import DovecotSurvey
-from sora.migration.maildir.export_account import export_maildir, name_forward, translate_scripts
+from sora.migration.maildir.export_account import export_maildir
 from sora.migration.maildir.export_mailbox import ExportOptions
 from sora.migration.maildir.import_account import import_maildir
 from sora.migration.maildir.import_options import ImportOptions
 from sora.migration.maildir.import_quota import name_other_limits
 from sora.migration.maildir.import_rights import format_right_settings, read_local_rights
-from sora.migration.maildir.import_scripts import AccountScripts, ScriptImport, read_account_scripts
+from sora.migration.maildir.import_scripts import ScriptImport
 from sora.migration.maildir.move_record import find_move_record
 from sora.migration.maildir.recorded_messages import use_state
 from sora.migration.maildir.state_database import ImportedMessage, MaildirStateDatabase, MessageToRecord, has_mailboxes
@@ -129,6 +131,7 @@ class MoveTools:
             special_names=await self.run_in_thread(survey.list_special_names),
             naming=await self.run_in_thread(survey.find_naming),
             automatic_mailboxes=await self.run_in_thread(survey.list_automatic_mailboxes),
+            make_unique_id=self.options.make_unique_id or await self.run_in_thread(survey.find_unique_id_maker),
             is_user_name=survey.is_user_name,
         )
         await import_maildir(self.run, options, report)
@@ -144,6 +147,7 @@ class MoveDirection(ABC):
         self.account = account
         self.user = user
         self.location = home
+        self.survey = DovecotSurvey(tools.dovecot, user, home)
 
     @property
     @abstractmethod
@@ -153,6 +157,10 @@ class MoveDirection(ABC):
     @abstractmethod
     async def find_problems(self) -> list[str]:
         """Return the problems that are known before the new server is changed. Raises `MoveFailed`."""
+
+    @abstractmethod
+    async def find_obstacles(self) -> list[str]:
+        """Return why later mail would go astray, or reach other readers, each with a remedy. No option passes these."""
 
     @abstractmethod
     async def prepare(self) -> None:
@@ -174,7 +182,7 @@ class MoveDirection(ABC):
     async def fetch_late_mail(self) -> AccountReport:
         """Copy messages that arrived on the old server after the move, and return the report."""
 
-    async def _import_from_dovecot(self) -> AccountReport:
+    async def _import_from_dovecot(self, *, is_leaving: bool = False) -> AccountReport:
         """Import new mail and changes from Dovecot; after the move only messages that arrived late."""
         tools, user = self.tools, self.user
         remarks = []
@@ -185,7 +193,7 @@ class MoveDirection(ABC):
         if self.account.moved_at is None:
             remarks = await tools.prepare_maildir(user, self.location)
         report = await tools.run.run_for_account(
-            user, self.location.maildir, partial(tools.import_user, user, self.location)
+            user, self.location.maildir, partial(tools.import_user, user, self.location), is_leaving=is_leaving
         )
         report.remarks += remarks
         return report
@@ -202,6 +210,10 @@ class MoveToSora(MoveDirection):
 
     async def find_problems(self) -> list[str]:
         return []
+
+    async def find_obstacles(self) -> list[str]:
+        subject = self.tools.run, self.survey, self.account
+        return await RouteComparison(*subject).find_switch_obstacles() + await find_lost_denials(*subject)
 
     async def prepare(self) -> None:
         """Do nothing."""
@@ -241,8 +253,9 @@ class MoveToDovecot(MoveDirection):
     def __init__(self, tools: MoveTools, account: AccountRow, user: str, home: DovecotMailLocation) -> None:
         super().__init__(tools, account, user, home)
         self._raised_mailboxes: set[str] = set()
-        self._survey = DovecotSurvey(tools.dovecot, user, home)
-        self._rights = RightsReturn(tools.run, self._survey, account)
+        self._rights = RightsReturn(tools.run, self.survey, account)
+        self._scripts = ScriptsReturn(tools.run, self.survey, account)
+        self._has_utf8_names = False
 
     @property
     def has_moved(self) -> bool:
@@ -263,9 +276,15 @@ class MoveToDovecot(MoveDirection):
         if not is_recorded and (await tools.run_in_thread(lambda: tools.dovecot.count_mail(self.user)))[1]:
             raise MoveFailed("without the record of the import, the mail that Dovecot still has could be lost")
 
+    async def find_obstacles(self) -> list[str]:
+        routes = RouteComparison(self.tools.run, self.survey, self.account)
+        return await routes.find_return_obstacles() + await self._scripts.find_obstacles()
+
     async def prepare(self) -> None:
         if self.location.is_copy:
             await self._change_copy(make_return_copy)
+        else:
+            self._has_utf8_names = await self.tools.run.threads.run(self.tools.dovecot.has_utf8_folders, self.user)
         await self._export_to_dovecot(empty=True)
         await self._raise_modseqs()
 
@@ -300,7 +319,7 @@ class MoveToDovecot(MoveDirection):
 
     async def _import_arrived(self) -> list[str]:
         """Import messages that have arrived in Dovecot, and return the problems."""
-        report = await self._import_from_dovecot()
+        report = await self._import_from_dovecot(is_leaving=True)
         if report.messages or report.problems:
             self.tools.run.on_report(report)
         return report.problems
@@ -328,8 +347,7 @@ class MoveToDovecot(MoveDirection):
         merge.read_record(await store.import_progress.read_heads(account))
         if self.location.is_copy:
             await self._rights.repeat_changes(merge, report)
-        scripts = await self._hand_over_scripts(report)
-        await name_forward(store, self.account, report)
+        scripts = await self._scripts.hand_over(report)
         subscriptions = (await store.mailboxes.read_listing(account)).subscriptions
         settings = {
             ImportedSetting.SCRIPT: scripts.text_settings,
@@ -343,24 +361,6 @@ class MoveToDovecot(MoveDirection):
         for text in (*(f"note: {one}" for one in report.remarks), *report.problems):
             tools.report_step(self.user, text)
         return report.problems
-
-    async def _hand_over_scripts(self, report: AccountReport) -> AccountScripts:
-        """Replace Dovecot's scripts, name those that it cannot run, and return the others."""
-        tools, survey = self.tools, self._survey
-        here = await read_account_scripts(tools.run.storage.store, self.account.id)
-        if not (here.texts or (await tools.run_in_thread(survey.read_scripts)).scripts):
-            return here
-        names = await tools.run_in_thread(lambda: tools.dovecot.list_mailboxes(self.user))
-        texts, remarks = translate_scripts(here.texts, await tools.run_in_thread(survey.find_naming), names)
-        there = DovecotScripts(tools.dovecot, self.user)
-        refused = await tools.run_in_thread(lambda: there.replace_scripts(texts, here.active))
-        report.remarks += remarks
-        for name, reason in refused.items():
-            result = ", and the user has no active filter there" * (name == here.active)
-            text = f"it stays behind, because Dovecot cannot run it; any earlier version there is deleted{result}"
-            report.add_remark(f"filter {name}", f"{text}: {reason}")
-        accepted = {name: text for name, text in here.texts.items() if name not in refused}
-        return AccountScripts(accepted, here.active if here.active in accepted else None)
 
     async def fetch_late_mail(self) -> AccountReport:
         report = await (
@@ -402,5 +402,12 @@ class MoveToDovecot(MoveDirection):
 
     async def _export_to_dovecot(self, **chosen: Any) -> AccountReport:
         run, user_names = self.tools.run, await self._rights.find_user_names()
-        options = ExportOptions(layout=self.location.layout, returns=True, user_names=user_names, **chosen)
-        return await run.run_for_account(self.user, self.location.maildir, partial(export_maildir, run, options))
+        options = ExportOptions(
+            layout=self.location.layout,
+            has_utf8_names=self._has_utf8_names,
+            returns=True,
+            user_names=user_names,
+            **chosen,
+        )
+        export = partial(export_maildir, run, options)
+        return await run.run_for_account(self.user, self.location.maildir, export, is_leaving=True)

@@ -7,7 +7,7 @@ that still arrive on the old server have to be copied.
 """
 
 import time
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from typing import Final
 
@@ -16,7 +16,10 @@ from twisted.internet.defer import CancelledError
 
 from sora import aio
 from sora.core.errors import SoraError
-from sora.migration.dovecot.move_directions import MoveFailed, MoveToDovecot, MoveTools, MoveToSora
+from sora.core.ids import AccountId
+from sora.mail.account_report import format_places
+from sora.migration.dovecot.colleagues import ColleagueSearch
+from sora.migration.dovecot.move_directions import MoveDirection, MoveFailed, MoveToDovecot, MoveTools, MoveToSora
 from sora.migration.safe_files import PathUnreadable
 from sora.storage.interfaces.accounts import AccountRow
 
@@ -30,6 +33,8 @@ LAST_PASSES_MAX: Final = 20
 """Passes during the pause. They end when a pass finds no changes."""
 LATE_ARRIVAL_TIME: Final = 3.0
 """Seconds after the switch in which messages arrive that the old server had already accepted."""
+_PARTED_TEXT: Final = "it shares mailboxes with %s, who would stay on the old server, and see other mail in them"
+_PARTED_REMEDY: Final = "move them with the same command, or add --despite-sharing"
 
 
 @attrs.frozen(kw_only=True)
@@ -42,62 +47,127 @@ class MovePlan:
     """Whether the server is Dovecot."""
     ignores_problems: bool = False
     """Whether users are moved even if some of their mail cannot be copied."""
+    ignores_sharing: bool = False
+    """Whether users are moved even if people with whom they share mailboxes stay behind."""
 
 
-async def move_users(tools: MoveTools, users: Sequence[str], plan: MovePlan) -> bool:
-    """Move users; returns whether all of them have moved with their mail."""
-    moves = AccountMoves(tools)
-    return all(await aio.run_for_each(users, lambda user: moves.move_user(user, plan), concurrency=tools.run.jobs))
+@attrs.frozen
+class _WaitingMove:
+    """A move whose mail is copied, and that waits for the people with whom the user shares mailboxes."""
+
+    move: MoveDirection
+    colleagues: Mapping[AccountId, str]
 
 
 class AccountMoves:
-    """The moves of one command."""
+    """The moves of one command. People who share a mailbox are switched last, once all of them can move."""
 
-    def __init__(self, tools: MoveTools) -> None:
+    def __init__(self, tools: MoveTools, plan: MovePlan) -> None:
         self._tools = attrs.evolve(tools, options=attrs.evolve(tools.options, is_switching=True))
+        self._plan = plan
         self._clock = tools.run.clock
         self._accounts = tools.run.storage.store.accounts
         self._report_step = tools.report_step
+        self._waiting: dict[AccountId, _WaitingMove] = {}
+        self._moved: set[AccountId] = set()
 
-    async def move_user(self, user: str, plan: MovePlan) -> bool:
-        """Move a user, or continue an interrupted move; returns whether the user has moved with the mail."""
+    async def move_users(self, users: Sequence[str]) -> bool:
+        """Move users, or continue interrupted moves; returns whether all of them have moved with their mail."""
+        jobs = self._tools.run.jobs
+        results = await aio.run_for_each(
+            users, lambda user: self._guard(user, self._begin_move(user)), concurrency=jobs
+        )
+        are_together = self._drop_parted_users()
+        moves = [waiting.move for waiting in self._waiting.values()]
+        later = await aio.run_for_each(moves, lambda move: self._guard(move.user, self._resume(move)), concurrency=jobs)
+        return are_together and all(results) and all(later)
+
+    async def _guard(self, user: str, step: Awaitable[bool]) -> bool:
+        """Return the result of a step of a user's move, or report why it has failed."""
         try:
-            return await self._run_move(user, plan)
-        except (MoveFailed, PathUnreadable) as error:
-            self._report_step(user, f"not moved: {error}")
-            return False
-        except SoraError as error:
-            if error.temporary:
+            return await step
+        except (MoveFailed, PathUnreadable, SoraError) as error:
+            if isinstance(error, SoraError) and error.temporary:
                 raise
             self._report_step(user, f"not moved: {error}")
             return False
 
-    async def _run_move(self, user: str, plan: MovePlan) -> bool:
+    async def _begin_move(self, user: str) -> bool:
+        """Copy a user's mail, and switch the user unless the move has to wait for colleagues."""
         account = await self._accounts.read_account(user)
-        tools = self._tools
+        tools, plan = self._tools, self._plan
         home = await tools.run_in_thread(
             lambda: tools.dovecot.find_mail_location(user, staging=tools.staging, copies=False)
         )
         move = (MoveToDovecot if plan.to_dovecot else MoveToSora)(tools, account, user, home)
         if move.has_moved:
-            self._check_problems((await move.fetch_late_mail()).problems, plan)
+            self._check_problems((await move.fetch_late_mail()).problems)
             await self._accounts.set_backend(account.id, plan.backend)
             self._report_step(user, f"{_describe_backend(plan.backend)}, and has moved already")
             return True
         self._report_step(user, f"still {_describe_backend(account.backend)}; the mail is being copied")
-        self._check_problems(await move.find_problems(), plan)
+        self._check_problems(await move.find_problems())
+        if plan.to_dovecot:
+            await self._refuse_obstacles(move)
         await move.prepare()
+        await self._copy_changes(move)
+        if not plan.to_dovecot:
+            # Only now does sora have the user's filters and rights.
+            await self._refuse_obstacles(move)
+        search = ColleagueSearch(
+            run=tools.run, survey=move.survey, account=account, to_dovecot=plan.to_dovecot, backend=plan.backend
+        )
+        if colleagues := await search.list_staying():
+            self._waiting[account.id] = _WaitingMove(move, colleagues)
+            return True
+        return await self._switch_user(move)
+
+    @staticmethod
+    async def _refuse_obstacles(move: MoveDirection) -> None:
+        if obstacles := await move.find_obstacles():
+            raise MoveFailed(". Also, ".join(obstacles))
+
+    def _drop_parted_users(self) -> bool:
+        """Name the colleagues who stay behind, and end the moves that lack a confirmation; returns whether none has."""
+        waiting, count = self._waiting, len(self._waiting)
+        while True:
+            count_before = len(waiting)
+            for id, one in list(waiting.items()):
+                staying = [
+                    name for other, name in one.colleagues.items() if other not in waiting and other not in self._moved
+                ]
+                if not staying:
+                    continue
+                cause = _PARTED_TEXT % format_places(sorted(staying))
+                if self._plan.ignores_sharing:
+                    self._report_step(one.move.user, f"note: {cause}")
+                else:
+                    self._report_step(one.move.user, f"not moved: {cause}; {_PARTED_REMEDY}")
+                    del waiting[id]
+            if len(waiting) == count_before:
+                return len(waiting) == count
+
+    async def _resume(self, move: MoveDirection) -> bool:
+        await self._copy_changes(move)
+        return await self._switch_user(move)
+
+    async def _copy_changes(self, move: MoveDirection) -> None:
+        """Run passes until one is short enough for the pause."""
         for _ in range(PASSES_MAX):
             began = time.monotonic()
-            self._check_problems((await move.run_pass()).problems, plan)
+            self._check_problems((await move.run_pass()).problems)
             if time.monotonic() - began < SHORT_PASS:
                 break
+
+    async def _switch_user(self, move: MoveDirection) -> bool:
+        """Pause a user, copy the last changes, and switch; returns whether the late mail has arrived too."""
+        account, user, plan = move.account, move.user, self._plan
         began = time.monotonic()
         async with self._pause_account(account):
             await move.wait_until_quiet()
             for number in range(LAST_PASSES_MAX):
                 report = await move.run_pass()
-                self._check_problems(report.problems, plan)
+                self._check_problems(report.problems)
                 if number and not (report.messages or report.flagged or report.deleted):
                     break
             else:
@@ -105,23 +175,23 @@ class AccountMoves:
                     "the mail changes all the time, so the copy cannot be finished; "
                     "do programs use it without the proxies?"
                 )
-            self._check_problems(await move.finish(), plan)
+            self._check_problems(await move.finish())
             if not await self._accounts.move_to_backend(account.id, plan.backend, is_served_here=not plan.to_dovecot):
                 raise MoveFailed("the pause has ended too soon, before the user was switched; run the command again")
+        self._moved.add(account.id)
         self._report_step(
             user, f"{_describe_backend(plan.backend)}; connections waited for {time.monotonic() - began:.1f} s"
         )
         await aio.sleep(self._clock, LATE_ARRIVAL_TIME)
         try:
-            self._check_problems((await move.fetch_late_mail()).problems, plan)
+            self._check_problems((await move.fetch_late_mail()).problems)
         except (MoveFailed, PathUnreadable) as error:
             self._report_step(user, f"moved, but repeat the command for the mail that arrived late: {error}")
             return False
         return True
 
-    @staticmethod
-    def _check_problems(problems: Sequence[str], plan: MovePlan) -> None:
-        if problems and not plan.ignores_problems:
+    def _check_problems(self, problems: Sequence[str]) -> None:
+        if problems and not self._plan.ignores_problems:
             raise MoveFailed("some mail or settings could not be copied; --despite-problems moves the user anyway")
 
     @asynccontextmanager

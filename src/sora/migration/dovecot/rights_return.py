@@ -66,13 +66,8 @@ class RightsReturn:
         rows = [row for row in listing.mailboxes if row.id in mailboxes or not merge.has_record(kind)]
         if not rows:
             return
-        naming = await self.run.threads.run(survey.find_naming)
-        names = await self.run.threads.run(survey.dovecot.list_mailboxes, survey.user)
-        for row in rows:
-            name = naming.find_foreign_name(row.name, names)
-            if name not in names:
-                # Dovecot has replaced the dots of such a name in its copy.
-                name = next((other for other in names if other.replace(".", "_") == name), name)
+        names = await self.run.threads.run(survey.find_foreign_names, [row.name for row in rows])
+        for row, name in zip(rows, names, strict=True):
             try:
                 await self._change_mailbox(row.id, name, here, changed if merge.has_record(kind) else None)
             except DoveadmLacksCommand:

@@ -6,8 +6,12 @@ Everything here blocks.
 import os
 import re
 from collections.abc import Mapping
+from typing import Final
 
 from sora.migration.dovecot.doveadm import DoveadmLacksCommand, DoveadmRefusesData, Dovecot
+
+_PROBE_NAME: Final = "sora-probe"
+_NOT_INSTALLED_TEXT: Final = "`doveadm sieve` is not installed"
 
 
 class DovecotScripts:
@@ -39,6 +43,20 @@ class DovecotScripts:
         path = setting.rpartition(";active=")[2].partition(";")[0].removeprefix("file:")
         return self._dovecot.expand_path(self._user, path, fields.get("home", ""))
 
+    def find_refusal(self, text: bytes) -> str | None:
+        """Return why Dovecot cannot run a script, or None. Raises `PathUnreadable`.
+
+        Only storing a script checks it. If a kill leaves the probe behind, `replace_scripts` deletes it.
+        """
+        try:
+            self._run_sieve("put", _PROBE_NAME, input_data=text)
+        except DoveadmRefusesData as error:
+            return str(error)
+        except DoveadmLacksCommand:
+            return _NOT_INSTALLED_TEXT
+        self._run_sieve("delete", _PROBE_NAME)
+        return None
+
     def replace_scripts(self, scripts: Mapping[str, bytes], active: str | None) -> dict[str, str]:
         """Replace all filter scripts of the user; `active` is the active script. Raises `PathUnreadable`.
 
@@ -50,7 +68,7 @@ class DovecotScripts:
             if os.path.lexists(self.find_active_path()):
                 # That script may be outdated, and cannot be ended.
                 raise
-            return dict.fromkeys(scripts, "`doveadm sieve` is not installed")
+            return dict.fromkeys(scripts, _NOT_INSTALLED_TEXT)
         for name, text in scripts.items():
             try:
                 self._run_sieve("put", name, input_data=text)

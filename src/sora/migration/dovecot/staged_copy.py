@@ -75,6 +75,31 @@ def _undo_killed_writes(copy: int) -> None:
                     _remove_entry(name, folder)
 
 
+def discard_nested_folders(copy: int) -> None:
+    """Remove the mailboxes that 1.4 has staged in the layout `fs`. dsync has written them again in Maildir++."""
+    with os.scandir(copy) as entries:
+        names = [entry.name for entry in entries if entry.is_dir(follow_symlinks=False)]
+    for name in names:
+        if name[0] != "." and name not in (*MESSAGE_FOLDERS, "tmp") and _has_mailbox(name, copy):
+            _remove_entry(name, copy)
+
+
+def _has_mailbox(path: str, within: int) -> bool:
+    return any(uidlist.FILE_NAME in files for _, _, files, _ in os.fwalk(path, dir_fd=within))
+
+
+def has_prefixed_folders(path: str) -> bool:
+    """Tell whether all mailboxes of a copy are below INBOX. Raises nothing.
+
+    Versions up to 1.5 have kept a prefix from the user database there. Such a copy keeps it, as do the mailboxes here.
+    """
+    try:
+        names = [name for name in os.listdir(path) if name[0] == "." and os.path.isdir(f"{path}/{name}/cur")]
+    except OSError:
+        return False
+    return bool(names) and all(name.startswith(".INBOX.") for name in names)
+
+
 def has_record(copy: int) -> bool:
     """Tell whether an import has read a copy."""
     return FILE_NAME in os.listdir(copy)

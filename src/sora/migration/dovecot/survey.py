@@ -1,7 +1,7 @@
 """Asks Dovecot for what a user has besides the Maildir: filter scripts, special uses and further namespaces.
 
-**Each namespace of the user is copied, is counted, or is named in the verdict.** Only a second view of other mailboxes
-needs none of these.
+**Each namespace of the user is copied or counted,** also an unlisted one. Only a second view of other mailboxes needs
+neither.
 
 Everything here blocks.
 """
@@ -9,7 +9,6 @@ Everything here blocks.
 import os
 import re
 from collections.abc import Sequence
-from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
 from typing import Final
@@ -21,16 +20,22 @@ from sora.mail.import_balance import OmissionReason
 from sora.migration.dovecot.config import DovecotNamespaces
 from sora.migration.dovecot.doveadm import DoveadmLacksCommand, Dovecot, DovecotMailLocation
 from sora.migration.dovecot.scripts import DovecotScripts
+from sora.migration.dovecot.server_scripts import ServerScripts
+from sora.migration.dovecot.staged_copy import has_prefixed_folders
 from sora.migration.import_root import open_root
 from sora.migration.mailbox_patterns import is_excluded
 from sora.migration.maildir.folder_names import FolderLayout
 from sora.migration.maildir.folders import MaildirFolder, find_mailboxes
 from sora.migration.maildir.script_translation import ForeignNaming
-from sora.migration.maildir.scripts import SCRIPT_ENDING, MaildirScript, ScriptListing, find_scripts, read_active_script
+from sora.migration.maildir.scripts import MaildirScript, ScriptListing, find_scripts, read_active_script
+from sora.migration.maildir.unique_ids import UniqueIdMaker, make_unique_id_maker
 from sora.migration.safe_files import PathUnreadable, open_folder
 
-_ELSEWHERE_TEXT: Final = "it is in a namespace with another location: copy it with `pull --mailbox-filter`"
-_SERVER_SCRIPT_KEY: Final = re.compile(r"sieve_(?:before\d*|after\d*|default|global_path)")
+_ELSEWHERE_TEXT: Final = (
+    "it is in a namespace with another location: copy it with `pull --mailbox-filter`, and then add --exclude for it"
+)
+_RETENTION_SETTINGS: Final = ("lazy_expunge", "lazy_expunge_mailbox")
+_SERVER_RIGHTS: Final = r"acl=vfile:/.*|acl_global_path=.+|acl_defaults_from_inbox=yes"
 
 
 @attrs.frozen
@@ -45,6 +50,11 @@ class DovecotSurvey:
     def has_short_names(self) -> bool:
         """Whether Dovecot knows the user by a name without a domain."""
         return "@" not in self.location.user_fields.get("user", self.user)
+
+    @property
+    def server_scripts(self) -> ServerScripts:
+        """The scripts that run besides the user's own."""
+        return ServerScripts(self.dovecot, self.user, self.location.user_fields)
 
     def is_user_name(self, name: str) -> bool:
         """Tell whether rights under a name can work in Dovecot, which compares names exactly.
@@ -102,22 +112,62 @@ class DovecotSurvey:
     def _default_separator(self) -> str:
         if self.location.is_copy:
             # The layout of the copy says nothing about that of the original.
-            return self.dovecot.ask_default_separator(self.user, self.dovecot.find_namespaces().main.fixed_prefix)
+            return self.dovecot.ask_default_separator(self.user, self._namespaces.main.fixed_prefix)
         return "." if self.location.layout is FolderLayout.DOTS else "/"
 
     def find_naming(self) -> ForeignNaming:
-        """Return how Dovecot writes the names of the user's mailboxes.
-
-        The user database does not count here, because it does not count for the names in a staged copy either.
-        """
-        main = self.dovecot.find_namespaces().main
-        aliases = [one for one in self.dovecot.list_sections("namespace") if not (one.is_shared or one.location)]
+        """Return how Dovecot writes the names of the user's mailboxes."""
+        keeps_prefix = self.location.is_copy and has_prefixed_folders(self.location.maildir)
+        namespaces = self.dovecot.find_namespaces() if keeps_prefix else self._namespaces
+        main = namespaces.main
+        aliases = [one for one in namespaces.sections if not (one.is_shared or one.location)]
         prefixes = dict.fromkeys(namespace.fixed_prefix for namespace in (main, *aliases))
         return ForeignNaming(main.settings.get("separator") or self._default_separator, tuple(prefixes))
 
+    def find_foreign_names(self, local_names: Sequence[str]) -> list[str]:
+        """Return Dovecot's names for mailboxes here. Raises `PathUnreadable`."""
+        naming, names = self.find_naming(), self.dovecot.list_mailboxes(self.user)
+        # Dovecot replaces the dots of a name in its copy.
+        originals = {name.replace(".", "_"): name for name in names} | {name: name for name in names}
+        return [originals.get(name := naming.find_foreign_name(local, names), name) for local in local_names]
+
+    def list_sharing_users(self) -> set[str]:
+        """Return the users whose mailboxes Dovecot shows to this one. Raises `PathUnreadable`."""
+        if not any(namespace.settings.get("type") == "shared" for namespace in self._namespaces.sections):
+            return set()
+        names = self.dovecot.list_mailboxes(self.user)
+        return set(filter(None, (self._namespaces.find_namespace(name).find_owner(name) for name in names)))
+
+    def _find_setting(self, protocol: str, key: str, default: str = "") -> str:
+        """Return the value that a setting has for this user in a protocol."""
+        return {**self.dovecot.ask_configuration(protocol).settings, **self.location.user_fields}.get(key, default)
+
+    def files_by_detail(self) -> bool:
+        """Tell whether Dovecot stores the mail for `ann+work` in the mailbox `work`. Raises `PathUnreadable`."""
+        is_on = self._find_setting("lmtp", "lmtp_save_to_detail_mailbox") == "yes"
+        return is_on and bool(self._find_setting("lmtp", "recipient_delimiter", "+"))
+
+    @property
+    def _pop3_format(self) -> str:
+        return self._find_setting("pop3", "pop3_uidl_format")
+
+    def find_unique_id_maker(self) -> UniqueIdMaker | None:
+        """Return Dovecot's format of POP3's unique ids; None if it is the default, or cannot be computed."""
+        text = self._pop3_format
+        try:
+            make = make_unique_id_maker(text)
+        except ValueError:
+            return None
+        has_guid, has_file = (re.search(pattern, text) for pattern in (r"%[\dMX]*g|\bguid", r"%[\dMX]*f|\bfilename"))
+        if not (has_guid or (has_file and self.location.is_copy)):
+            return make if text else None
+        # A GUID need not be the name of the file, and the files of a copy have other names.
+        names = self.dovecot.fetch_inbox_field(self.user, "guid" if has_guid else "storageid")
+        return lambda uid, uid_validity, file: make(uid, uid_validity, names.get(uid, file))
+
     def list_automatic_mailboxes(self) -> dict[str, bool]:
         """Return the names here of the mailboxes with the setting `auto`, and whether that subscribes to them."""
-        namespace, separator = self.dovecot.find_namespaces().main.name, self.find_naming().separator or "/"
+        namespace, separator = self._namespaces.main.name, self.find_naming().separator or "/"
         return {
             mailbox.name.replace(separator, "/"): mailbox.settings["auto"] == "subscribe"
             for mailbox in self.dovecot.list_sections("mailbox")
@@ -135,15 +185,15 @@ class DovecotSurvey:
 
     def add_to_balance(self, report: AccountReport, excluded: Sequence[str]) -> None:
         """Account for what the Maildir lacks, and name the mailboxes that Dovecot has renamed in its copy."""
-        self._add_server_scripts(report)
-        if self._has_server_rights():
+        self.server_scripts.add_to_balance(report)
+        if self.has_server_rights():
             report.open_balance().add_exception("any rights that Dovecot's configuration gives or denies")
-        self._add_unlisted_namespaces(report)
+        self._check_pop3_format(report)
         namespaces = self._namespaces
         if not self.location.is_copy and len(namespaces.sections) < 2:
             return
         try:
-            counts = self.dovecot.count_messages(self.user, self.location.user_fields)
+            counts = self.dovecot.count_messages(self.user)
             if any(namespace.is_shared for namespace in namespaces.sections):
                 names = self.dovecot.list_mailboxes(self.user)
                 counts = {name: 0 for name in names if namespaces.find_namespace(name).is_shared} | counts
@@ -173,13 +223,20 @@ class DovecotSurvey:
         elif self.location.is_copy:
             self._report_changed_names(report, list(own_counts))
 
-    def _add_unlisted_namespaces(self, report: AccountReport) -> None:
-        """Name these without counting their mail, so that what `lazy_expunge` retains holds up no switch."""
-        for namespace in self._namespaces.sections:
-            is_further = not (namespace.is_shared or namespace is self._namespaces.main)
-            if is_further and namespace.has_other_mail and not namespace.is_listed:
-                name = namespace.fixed_prefix or namespace.name
-                report.open_balance().add_exception(f"any mail in the unlisted namespace {name}")
+    def _is_retained(self, mailbox: str) -> bool:
+        """Tell whether `lazy_expunge` keeps deleted mail in a mailbox, and its user does not see it."""
+        namespace = self._namespaces.find_namespace(mailbox)
+        settings = {**self.dovecot.ask_configuration("imap").settings, **self.location.user_fields}
+        places = {value for key, value in settings.items() if key.rpartition("/")[2] in _RETENTION_SETTINGS}
+        return not namespace.is_listed and not places.isdisjoint((mailbox, namespace.fixed_prefix or mailbox))
+
+    def _check_pop3_format(self, report: AccountReport) -> None:
+        try:
+            make_unique_id_maker(self._pop3_format)
+        except ValueError as error:
+            report.add_remark("pop3_uidl_format", f"POP3 clients may fetch all mail again: {error}")
+        if self._find_setting("pop3", "pop3_reuse_xuidl") == "yes":
+            report.add_remark("pop3_reuse_xuidl", "POP3 clients fetch the messages with X-UIDL again")
 
     def _find_omission(self, name: str, count: int, excluded: Sequence[str]) -> OmissionReason | None:
         """Return why a mailbox of another namespace is left out; None if its `count` messages are missing."""
@@ -188,43 +245,18 @@ class DovecotSurvey:
             return OmissionReason.SHARED_IN_DOVECOT
         if not namespace.has_other_mail:
             return OmissionReason.SECOND_VIEW
+        if self._is_retained(name):
+            return OmissionReason.RETAINED
         if is_excluded(name.replace(self.find_naming().separator or "/", "/"), excluded):
             return OmissionReason.EXCLUDED
         return None if count else OmissionReason.EMPTY_ELSEWHERE
 
-    def _has_server_rights(self) -> bool:
+    def has_server_rights(self) -> bool:
         """Tell whether rights also come from elsewhere than each mailbox's own list."""
+        settings = [*self.dovecot.ask_configuration().settings.items(), *self.location.user_fields.items()]
         return bool(self.dovecot.list_sections("acl")) or any(
-            plugin.settings.get("acl", "").startswith("vfile:/")
-            or plugin.settings.get("acl_defaults_from_inbox") == "yes"
-            for plugin in self.dovecot.list_sections("plugin")
+            re.fullmatch(_SERVER_RIGHTS, f"{key.rpartition('/')[2]}={value}") for key, value in settings
         )
-
-    def _list_server_scripts(self) -> dict[str, str]:
-        """Return the locations of the scripts that run besides the user's own, by the names of their settings."""
-        settings = {key: value for one in self.dovecot.list_sections("plugin") for key, value in one.settings.items()}
-        settings |= self.location.user_fields
-        locations = {key: value for key, value in settings.items() if value and _SERVER_SCRIPT_KEY.fullmatch(key)}
-        return locations | {
-            section.name: section.settings.get("path", "")
-            for section in self.dovecot.list_sections("sieve_script")
-            if section.settings.get("type") in ("before", "after", "default")
-        }
-
-    def _add_server_scripts(self, report: AccountReport) -> None:
-        """Account for these scripts. Panels keep each user's rules in such files, so these are named if they exist."""
-        balance, fields = report.open_balance(), self.location.user_fields
-        for name, location in self._list_server_scripts().items():
-            path, reason = location.removeprefix("file:").partition(";")[0], OmissionReason.SERVER_FILTER
-            if path.startswith(("/", "~", "%")) and (name in fields or path.startswith("~") or "%" in path):
-                with suppress(PathUnreadable):
-                    if not _has_script(path := self.dovecot.expand_path(self.user, path, fields.get("home", ""))):
-                        continue
-                    reason = OmissionReason.USERS_SERVER_FILTER
-                    report.add_remark(path, f"Dovecot runs it as {name}, and it is not copied: set up its rules here")
-            if balance.scripts is not None:
-                balance.scripts.source += 1
-            balance.leave_out(name, reason, scripts=1)
 
     def _report_changed_names(self, report: AccountReport, names: Sequence[str]) -> None:
         with open_folder(self.location.maildir) as root:
@@ -237,13 +269,3 @@ class DovecotSurvey:
                 report.add_remark(
                     name, f"it is called {local_name} here" if local_name else "it is new, or has another name here"
                 )
-
-
-def _has_script(path: str) -> bool:
-    """Tell whether a path may be a script with some text, or a folder with scripts."""
-    try:
-        if os.path.isdir(path):
-            return any(name.endswith(SCRIPT_ENDING) for name in os.listdir(path))
-        return os.path.getsize(path) > 0
-    except OSError as error:
-        return not isinstance(error, FileNotFoundError)

@@ -55,28 +55,28 @@ def decode_folder(path: str, layout: FolderLayout) -> str:
     return "/".join(_decode_level(level) for level in levels if level)
 
 
-def encode_mailbox(name: str, layout: FolderLayout) -> tuple[str, bool]:
+def encode_mailbox(name: str, layout: FolderLayout, *, is_utf8: bool = False) -> tuple[str, bool]:
     """Return the path of a mailbox's folder below the Maildir, and whether characters were escaped."""
     levels = []
     escaped = False
     for level in name.split("/"):
-        encoded = mailbox_name.encode(level)
-        escaped_level = _escape_level(encoded.decode("ascii"), layout)
-        escaped = escaped or escaped_level != encoded.decode("ascii")
+        encoded = os.fsdecode(level.encode() if is_utf8 else mailbox_name.encode(level))
+        escaped_level = _escape_level(encoded, layout)
+        escaped = escaped or escaped_level != encoded
         levels.append(escaped_level)
     return ("." + ".".join(levels) if layout is FolderLayout.DOTS else "/".join(levels)), escaped
 
 
-def find_folder_path(name: str, layout: FolderLayout, spellings: Mapping[str, str]) -> str:
+def find_folder_path(name: str, layout: FolderLayout, spellings: Mapping[str, str], *, is_utf8: bool = False) -> str:
     """Return the path of a mailbox's folder. `spellings` are the paths that exist already, by mailbox name."""
     if name in spellings:
         return spellings[name]
     parent = name
     while parent := parent.rpartition("/")[0]:
         if parent in spellings:
-            rest = encode_mailbox(name.removeprefix(f"{parent}/"), layout)[0]
+            rest = encode_mailbox(name.removeprefix(f"{parent}/"), layout, is_utf8=is_utf8)[0]
             return spellings[parent] + layout.separator + rest.removeprefix(".")
-    return encode_mailbox(name, layout)[0]
+    return encode_mailbox(name, layout, is_utf8=is_utf8)[0]
 
 
 def _escape_level(level: str, layout: FolderLayout) -> str:

@@ -1,5 +1,7 @@
 """Makes the POP3 unique ids of Dovecot from its setting `pop3_uidl_format`, in the syntax of 2.3 or 2.4."""
 
+import hashlib
+import os
 import re
 from collections.abc import Callable
 from typing import Final
@@ -9,6 +11,7 @@ LENGTH_MAX: Final = 70
 """The longest unique id, in characters (RFC 1939 7)."""
 _VARIABLE: Final = re.compile(
     r"%(?P<width>\d*)(?P<hex>X?)(?P<letter>[uvfg])"
+    r"|(?P<hash>%M[fg]|%\{ *(?:filename|guid) *\| *md5 *\})"
     r"|%\{ *(?P<name>\w+)(?: *\| *hex\((?P<digits>\d*)\))? *\}"
     r"|(?P<text>[^%]+)"
 )
@@ -33,6 +36,9 @@ def make_unique_id_maker(text: str) -> UniqueIdMaker:
         if match["text"] is not None:
             pieces.append((match["text"], 0, False))
             continue
+        if match["hash"] is not None:
+            pieces.append(("%md5", 0, False))
+            continue
         name = match["name"] or _VARIABLE_NAMES[match["letter"]]
         if name not in _VARIABLE_NAMES.values():
             raise ValueError(f"the variable {name!a} cannot be computed from a Maildir")
@@ -48,6 +54,8 @@ def make_unique_id_maker(text: str) -> UniqueIdMaker:
                 # The width also shortens longer values, from the left.
                 written = f"{number:x}" if in_hex else str(number)
                 unique_id += written.rjust(width, "0")[-width:] if width else written
+            elif piece == "%md5":
+                unique_id += hashlib.md5(os.fsencode(file), usedforsecurity=False).hexdigest()
             else:
                 unique_id += file if piece.startswith("%") else piece
         return unique_id

@@ -11,7 +11,7 @@ DOVEADM = """#!/bin/sh
 case "$*" in
 *"user nobody@example.com" | *"user {user}") printf 'field\\tvalue\\nhome\\t/home/user\\nmail\\tmdbox:~/mdbox\\n' ;;
 *"-f tab mailbox status"*) printf 'mailbox\\tmessages\\tvsize\\nINBOX\\t2\\t72\\nWork\\t1\\t36\\n' ;;
-*"config -n") ;;
+"config "*) ;;
 *) exit 64 ;;
 esac
 """

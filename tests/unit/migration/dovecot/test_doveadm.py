@@ -4,6 +4,7 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
+import attrs
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.mail.account_report import AccountReport
@@ -32,7 +33,7 @@ esac
 DOVEADM_2_4 = """#!/bin/sh
 echo "$@" >> {folder}/asked
 case "$*" in
-*"config -h mail_plugins") echo "{plugins}" ;;
+*"config -f protocol=doveadm -n") echo "{plugins}" ;;
 *"user ann@example.org") printf 'field\\tvalue\\nuid\\t8\\ngid\\t8\\nhome\\t{folder}\\nmail_path\\t{folder}/Mail\\n' ;;
 *"mailbox path -u ann@example.org -t control INBOX") echo {inbox} ;;
 *"mailbox path -u ann@example.org -t control {prefix}x") echo {other} ;;
@@ -67,7 +68,7 @@ class DoveadmCase(SynchronousTestCase):
 class Dovecot24Tests(DoveadmCase):
     """Dovecot 2.4, whose settings have other names."""
 
-    def answer(self, inbox: str, other: str, *, prefix: str = "", plugins: str = "quota") -> DovecotMailLocation:
+    def answer(self, inbox: str, other: str, *, prefix: str = "", plugins: str = "") -> DovecotMailLocation:
         self.install(DOVEADM_2_4, inbox=inbox, other=other, prefix=prefix, plugins=plugins)
         return self.home()
 
@@ -93,12 +94,16 @@ class Dovecot24Tests(DoveadmCase):
 
     def test_plugin_that_is_switched_off_does_not_count_as_encryption(self) -> None:
         mail = f"{self.folder}/Mail"
-        self.assertFalse(self.answer(mail, f"{mail}/.x", plugins="quota = yes\nmail_crypt = no").is_copy)
-        self.assertTrue(self.answer(mail, f"{mail}/.x", plugins="quota = no\nmail_crypt = yes").is_copy)
+        self.assertFalse(
+            self.answer(mail, f"{mail}/.x", plugins="mail_plugins {\nquota = yes\nmail_crypt = no\n}").is_copy
+        )
+        self.assertTrue(
+            self.answer(mail, f"{mail}/.x", plugins="mail_plugins {\nquota = no\nmail_crypt = yes\n}").is_copy
+        )
 
     def test_migration_tells_doveadm_not_to_compress_or_encrypt_the_temporary_maildir(self) -> None:
         mail = f"{self.folder}/Mail"
-        self.assertTrue(self.answer(mail, f"{mail}/.x", plugins="mail_compress mail_crypt").is_copy)
+        self.assertTrue(self.answer(mail, f"{mail}/.x", plugins="mail_plugins = mail_compress mail_crypt").is_copy)
         self.assertIn(
             "-o */maildir_copy_with_hardlinks=no -o */crypt_write_algorithm= -o */mail_compress_write_method= "
             f"backup -f -u ann@example.org -p */mail_path={self.staging}/ann@example.org -p */mail_driver=maildir "
@@ -118,7 +123,7 @@ class Dovecot24Tests(DoveadmCase):
 
     def test_dictionary_is_refused_only_in_the_protocol_section_of_doveadm(self) -> None:
         script = DOVEADM_2_4.replace('-n") ;;', '-n") printf "protocol {protocol} {{\\n{kind} {{\\n}}\\n}}" ;;')
-        answers = {"inbox": "/control", "other": "", "prefix": "", "plugins": "acl"}
+        answers = {"inbox": "/control", "other": "", "prefix": "", "plugins": ""}
         for kind in ("mail_attribute", "acl_sharing_map"):
             self.install(script, protocol="imap", kind=kind, **answers)
             self.assertTrue(self.home().is_copy)
@@ -229,7 +234,7 @@ class DovecotTests(DoveadmCase):
 
     def survey_namespaces(self, sections: Sequence[str], fields: str = "", name: str = "") -> AccountReport:
         """Survey a user with further namespaces, all called `name`. `Old/*` matches a mailbox with mail."""
-        named = [("", "inbox = yes"), *((name, section) for section in sections)]
+        named = [("inbox", "inbox = yes"), *((name, section) for section in sections)]
         config = "".join(f"namespace {title} {{{{\\n{section}\\n}}}}\\n" for title, section in named)
         answers = f'*"config -n") printf "{config}" ;;\n*status*Old/*) printf "Old/2020\\t3" ;;\n*status*) ;;'
         self.install(DOVEADM.replace('*"config -n") ;;', answers).replace("value\\n", f"value\\n{fields}"))
@@ -246,16 +251,32 @@ class DovecotTests(DoveadmCase):
         report = self.survey_namespaces([], "namespace/old/prefix\\tOld/\\nnamespace/old/location\\tmdbox:~/old\\n")
         self.assertEqual([problem.partition(":")[0] for problem in report.problems], ["Old/2020"])
 
-    def test_unlisted_namespace_with_other_mail_is_named_and_is_no_problem(self) -> None:
+    def test_unlisted_namespace_with_other_mail_is_a_problem(self) -> None:
         unlisted = "prefix = Old/\\nlist = no\\nlocation = maildir:~/old"
         report = self.survey_namespaces([unlisted, "prefix = mail/\\nlist = no"])
-        self.assertEqual(report.open_balance().exceptions, ["any mail in the unlisted namespace Old/"])
-        self.assertEqual(report.problems, [])
+        self.assertEqual([problem.partition(":")[0] for problem in report.problems], ["Old/2020"])
 
-    def test_filters_keep_a_prefix_from_the_user_database_as_the_staged_folders_do(self) -> None:
-        self.survey_namespaces([], "namespace/inbox/inbox\\tyes\\nnamespace/inbox/prefix\\tINBOX.\\n")
+    def test_unlisted_namespace_of_lazy_expunge_is_no_problem(self) -> None:
+        report = self.survey_namespaces(
+            ["prefix = Old/\\nlist = no\\nlocation = maildir:~/old"], "lazy_expunge\\tOld/\\n"
+        )
+        self.assertEqual((report.problems, report.open_balance().omissions[0].places), ([], ["Old/2020"]))
+
+    def test_pop3_format_that_cannot_be_computed_is_named(self) -> None:
+        [remark] = self.survey_namespaces([], "pop3_uidl_format\\t%%m\\n").remarks
+        self.assertIn("POP3 clients may fetch all mail again", remark)
+
+    def test_filters_have_a_prefix_from_the_user_database(self) -> None:
+        self.survey_namespaces([], "namespace/inbox/prefix\\tINBOX.\\n")
         naming = DovecotSurvey(Dovecot("x"), "ann@example.org", self.home()).find_naming()
-        self.assertEqual(naming.prefixes, ("",))
+        self.assertEqual(naming.prefixes, ("INBOX.",))
+
+    def test_filters_keep_that_prefix_if_an_earlier_version_has_staged_the_folders_with_it(self) -> None:
+        self.survey_namespaces([], "namespace/inbox/prefix\\tINBOX.\\n")
+        location = attrs.evolve(self.home(), maildir=self.staging, is_copy=True)
+        for folder, prefixes in ((".INBOX.Work", ("",)), (".Work", ("INBOX.",))):
+            Path(self.staging, folder, "cur").mkdir(parents=True)
+            self.assertEqual(DovecotSurvey(Dovecot("x"), "ann@example.org", location).find_naming().prefixes, prefixes)
 
     def test_disabled_namespaces_and_unlisted_views_are_not_named(self) -> None:
         for settings in ("maildir:~/old\\ndisabled = yes", "virtual:~/views", "maildir:~/Maildir\\nalias_for = INBOX/"):
@@ -283,7 +304,7 @@ class DovecotTests(DoveadmCase):
             Dovecot("x").find_mail_location("bob@example.org", staging=f"{self.folder}/none", copies=True)
 
     def test_migration_uses_doveadm_to_make_a_decrypted_copy_of_encrypted_mail(self) -> None:
-        self.install(DOVEADM.replace(" in\n", ' in\n*"config -h mail_plugins") echo " zlib mail_crypt" ;;\n', 1))
+        self.install(DOVEADM.replace(" in\n", ' in\n*"config -n") echo "mail_plugins =  zlib mail_crypt" ;;\n', 1))
         self.assertEqual(self.home().maildir, f"{self.staging}/ann@example.org")
         self.assertIn(
             "-o maildir_copy_with_hardlinks=no -o plugin/mail_crypt_save_version=0 -o plugin/zlib_save= "
@@ -292,7 +313,7 @@ class DovecotTests(DoveadmCase):
         )
 
     def test_migration_back_to_dovecot_turns_off_hard_links_if_dovecot_uses_the_mail_crypt_plugin(self) -> None:
-        self.install(DOVEADM.replace(" in\n", ' in\n*"config -h mail_plugins") echo "mail_crypt" ;;\n', 1))
+        self.install(DOVEADM.replace(" in\n", ' in\n*"config -n") echo "mail_plugins = mail_crypt" ;;\n', 1))
         Dovecot("x").restore_copy("ann@example.org", "/copy")
         options = "-c x -o doveadm_worker_count=0 -o maildir_copy_with_hardlinks=no"
         expected = f"{options} backup -R -u ann@example.org maildir:/copy\n"

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from sora.mail.account_report import AccountReport
-from sora.migration.dovecot.config import DovecotNamespaces
+from sora.migration.dovecot.config import DovecotConfiguration, DovecotNamespaces
 from sora.migration.dovecot.doveadm import DovecotMailLocation
 from sora.migration.dovecot.move_directions import MoveToDovecot, MoveTools
 from sora.migration.dovecot.moves import AccountMoves, MovePlan
@@ -32,6 +32,7 @@ class MoveBackTests(AccountCase):
         dovecot: Any = SimpleNamespace(
             find_mail_location=lambda *_, **__: self.location,
             list_sections=lambda _: [],
+            ask_configuration=lambda *_: DovecotConfiguration(),
             find_namespaces=lambda *_: DovecotNamespaces(),
             ask_default_separator=lambda *_: "/",
             ask_quota_limits=lambda _: {},
@@ -95,6 +96,16 @@ class MoveBackTests(AccountCase):
         self.made.add("", mail("Last"), 3, "")
         self.assertEqual((self.copy_user().messages, self.row().messages), (1, 3))
 
+    def test_equal_messages_that_dsync_rewrites_with_other_uids_are_not_doubled(self) -> None:
+        twins = [self.made.add("", mail("Twin"), uid, "") for uid in (2, 3)]
+        self.copy_user()
+        self.get_result(self.store.accounts.pause(self.account.id, 30))
+        self.get_result(self.store.accounts.move_to_backend(self.account.id, "sora", is_served_here=True))
+        for uid, path in enumerate(twins, 7):
+            path.unlink()
+            self.made.add("", mail("Twin"), uid, "")
+        self.assertEqual((self.copy_user().messages, self.row().messages), (0, 3))
+
     def test_move_back_creates_no_second_folder_for_a_name_with_another_spelling(self) -> None:
         paths = (".Büro", ".B&APw-ro", ".Cafe&AwE-.Alt", ".R&D", ".a\\2fb", ".inbox.Old", ".INBOX")
         for number, path in enumerate(paths):
@@ -125,7 +136,7 @@ class MoveBackTests(AccountCase):
         self.get_result(self.store.accounts.pause(self.account.id, 30))
         self.get_result(self.store.accounts.move_to_backend(self.account.id, "sora", is_served_here=True))
         (self.made.path / FILE_NAME).unlink()
-        move = AccountMoves(self.tools).move_user(ANN, MovePlan(backend="", to_dovecot=True, ignores_problems=True))
+        move = AccountMoves(self.tools, MovePlan(backend="", to_dovecot=True, ignores_problems=True)).move_users([ANN])
         self.assertFalse(self.get_result(move))
         self.assertIn("the mail that Dovecot still has could be lost", self.steps[-1])
         self.assertEqual(len([*self.made.path.glob("cur/*"), *self.made.path.glob("new/*")]), 1)

@@ -1,6 +1,7 @@
 """Repeated imports follow the folders and the settings of a Maildir, and spare what was made here."""
 
 import shutil
+from functools import partial
 from typing import Any
 
 from sora.core.quota import QuotaLimits
@@ -185,6 +186,30 @@ class SettingsTests(RepeatedImportCase):
         self.end_all_there()
         for _ in range(2):
             self.assertRegex(" ".join(self.run_round().remarks), f"{BOB} has other rights.*stays 'away'")
+
+    def run_round_after_the_move(self) -> str:
+        self.get_result(self.store.accounts.pause(self.account.id, 30))
+        self.get_result(self.store.accounts.move_to_backend(self.account.id, "sora", is_served_here=True))
+        return " ".join(self.run_round(is_part_of_move=True).remarks)
+
+    def test_filter_that_version_1_2_has_left_untranslated_is_translated_unless_it_was_changed(self) -> None:
+        text = b'require "fileinto"; fileinto "INBOX.Work";'
+        write_scripts(self.sieve, {"away": text, "own": text}, "away")
+        for name, stored in (("away", text), ("own", text + b" stop;")):
+            self.get_result(self.store.scripts.store_script(self.account.id, name, stored, count_max=9))
+        self.assertIn("away.sieve: an earlier version had not translated it", self.run_round_after_the_move())
+        self.assertEqual(self.read_scripts().texts, {"away": text.replace(b"INBOX.", b""), "own": text + b" stop;"})
+
+    def test_right_that_version_1_2_has_passed_to_a_subfolder_is_named_after_the_move(self) -> None:
+        self.made.mailbox(".Work.Secret", 1_600_000_003, uid_next=1)
+        self.run_round()
+        change = partial(self.store.grants.change_rights, negative=False)
+        self.get_result(change(self.row("Work/Secret").id, BOB, RightsEdit.REPLACE, frozenset("lr")))
+        self.assertEqual(self.run_round_after_the_move(), "")
+        self.store.sql("DELETE FROM import_progress")
+        self.assertRegex(
+            self.run_round_after_the_move(), f"^Work/Secret: {BOB} has rights here, and none at the source"
+        )
 
     def list_switch_problems(self) -> list[str]:
         return self.run_round(is_part_of_move=True, is_switching=True).problems
