@@ -111,11 +111,13 @@ class ServerScripts:
         """Return the files of a setting that have some text. Raises `PathUnreadable`."""
         if not script.path:
             return []
-        path = self._find_path(script)
+        path, home = self._find_path(script), (self.user_fields.get("home") or "/").rstrip("/") + "/"
         try:
+            # Links on the way to a global script, or to the home, are the operator's.
             if not script.is_personal:
-                # Such links are the operator's.
                 path = os.path.realpath(path)
+            elif path.startswith(home):
+                path = os.path.join(os.path.realpath(home), path.removeprefix(home).lstrip("/"))
             if os.path.isdir(path):
                 paths = [f"{path}/{name}" for name in sorted(os.listdir(path)) if name.endswith(SCRIPT_ENDING)]
                 return paths if script.is_personal else list(filter(os.path.isfile, map(os.path.realpath, paths)))
