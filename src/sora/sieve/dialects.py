@@ -6,7 +6,7 @@ from typing import Final
 
 from sora.sieve.parse import SyntaxNode, split_references
 from sora.sieve.script_source import (
-    ScriptSource,
+    StoredScriptSyntax,
     TextSpan,
     find_last_strings,
     iterate_options,
@@ -26,7 +26,7 @@ _BRACKETS_OR_ESCAPE: Final = re.compile(r"\[\^?+\]?+(?:\[:\w++:\]|[^]])*+\]?|\\(
 
 def replace_word_edges(script: bytes) -> bytes:
     r"""Return a script whose regular expressions have RE2's `\b` for the C library's `\<` and `\>`."""
-    source, changed = ScriptSource(script), {}
+    source, changed = StoredScriptSyntax(script), {}
     for node in source.nodes:
         if ":regex" in list_tags(node) and (keys := find_last_strings(node)):
             for key, at in zip(keys.values, keys.places, strict=True):
@@ -40,7 +40,7 @@ def remove_extensions(script: bytes, extensions: Collection[str], mailboxes: Map
 
     `mailboxes` are the names to which the values of `:mailboxid` and `:specialuse` lead, by these in lower case.
     """
-    source = ScriptSource(script)
+    source = StoredScriptSyntax(script)
     names = {node.name for node in source.nodes}
     removed = {extension for extension in extensions if _PLACE_TESTS.get(extension) not in names}
     changes: dict[TextSpan, str] = {}
@@ -57,7 +57,7 @@ def remove_extensions(script: bytes, extensions: Collection[str], mailboxes: Map
 
 
 def _remove_place(
-    source: ScriptSource, node: SyntaxNode, option: str, mailboxes: Mapping[str, str]
+    source: StoredScriptSyntax, node: SyntaxNode, option: str, mailboxes: Mapping[str, str]
 ) -> Iterator[tuple[TextSpan, str]]:
     """Yield the changes that name a mailbox directly. It may have been renamed since the rule was written."""
     for tag, place in iterate_options(node, option) if node.name == "fileinto" else ():
@@ -67,7 +67,7 @@ def _remove_place(
                 yield source.find_span(name.places[0]), quote_strings(present_name)
 
 
-def _remove_unicode_case(source: ScriptSource, node: SyntaxNode) -> Iterator[tuple[TextSpan, str]]:
+def _remove_unicode_case(source: StoredScriptSyntax, node: SyntaxNode) -> Iterator[tuple[TextSpan, str]]:
     """Yield the changes that compare with the usual spellings of each key, because the default knows only ASCII."""
     for tag, comparator in iterate_options(node, ":comparator"):
         keys = find_last_strings(node)

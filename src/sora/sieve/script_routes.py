@@ -5,7 +5,7 @@ from collections.abc import Mapping
 import attrs
 
 from sora.sieve.parse import SyntaxNode
-from sora.sieve.script_source import ScriptSource, find_last_strings, list_nodes, list_tags
+from sora.sieve.script_source import StoredScriptSyntax, find_last_strings, list_nodes, list_tags
 
 
 @attrs.define
@@ -25,7 +25,7 @@ class ScriptRoutes:
         """Add a script, and those of the user's scripts in `personal` that it includes."""
         waiting = [script]
         while waiting:
-            nodes = _list_enabled_nodes(ScriptSource(waiting.pop()))
+            nodes = _list_enabled_nodes(StoredScriptSyntax(waiting.pop()))
             has_detail = any(":detail" in list_tags(node) for node in nodes)
             self.files_by_detail |= has_detail and any(node.name == "fileinto" for node in nodes)
             for node in nodes:
@@ -41,7 +41,7 @@ class ScriptRoutes:
                     waiting.append(personal[name])
 
 
-def _list_enabled_nodes(source: ScriptSource) -> list[SyntaxNode]:
+def _list_enabled_nodes(source: StoredScriptSyntax) -> list[SyntaxNode]:
     """Editors disable a rule by a test that is never true, such as `if false`."""
     rules = (node for node in source.nodes if node.name in ("if", "elsif"))
     disabled = {node.at for node in list_nodes([rule for rule in rules if any(map(_is_never_true, rule.tests))])}

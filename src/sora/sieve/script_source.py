@@ -21,7 +21,7 @@ TextSpan = tuple[int, int]
 """The offsets of a start and an end in the parsed text, which has neither a byte-order mark nor CR."""
 
 
-class ScriptSource:
+class StoredScriptSyntax:
     """A stored script. One that cannot be parsed has no commands, and so stays as it is."""
 
     def __init__(self, script: bytes) -> None:

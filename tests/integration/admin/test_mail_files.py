@@ -63,7 +63,7 @@ class FilesTests(AdminCase):
         (self.mail / "letter.eml").write_bytes(mail("Four").replace(b"\r\n", b"\n"))
         (self.mail / "photo.jpg").write_bytes(b"\xff\xd8")
         report = await self.run_import()
-        self.assertEqual((report.messages, len(report.remarks)), (4, 1))
+        self.assertEqual((report.messages, len(report.remarks)), (4, 2))
         self.assertEqual(report.problems, [])
         self.assertEqual(await self.read_flags(), {"INBOX": [SEEN | FLAGGED, SEEN, SEEN], "Work/2024": [SEEN]})
         again = await self.run_import()
