@@ -21,7 +21,7 @@ REMOVABLE_EXTENSIONS: Final = frozenset({MAILBOX_ID, SPECIAL_USE, UNICODE_CASE})
 """The extensions of the webmail's rules that Dovecot may lack."""
 _PLACE_OPTIONS: Final = {MAILBOX_ID: ":mailboxid", SPECIAL_USE: ":specialuse"}
 _PLACE_TESTS: Final = {MAILBOX_ID: "mailboxidexists", SPECIAL_USE: "specialuse_exists"}
-_BRACKETS_OR_ESCAPE: Final = re.compile(r"\[\^?+\]?+(?:\[:\w++:\]|[^]])*+\]?|\\([<>])|\\.", re.DOTALL)
+_BRACKETS_OR_ESCAPE: Final = re.compile(r"\[\^?+\]?+(?>\[:\w++:\]|[^]])*+\]?|\\([<>])|\\.", re.DOTALL)
 
 
 def replace_word_edges(script: bytes) -> bytes:

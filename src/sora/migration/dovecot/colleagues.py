@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import attrs
 
-from sora.core.errors import AddressInvalid, NoSuchAccount
+from sora.core.errors import AddressInherited, NoSuchAccount
 from sora.core.ids import AccountId
 from sora.core.rights import Rights, parse_rights
 from sora.migration.bulk_run import BulkRun
@@ -69,7 +69,7 @@ class ColleagueSearch:
     async def _read_accounts(self, addresses: set[str]) -> list[AccountRow]:
         rows = []
         for address in sorted(addresses):
-            with suppress(NoSuchAccount, AddressInvalid):
+            with suppress(NoSuchAccount, AddressInherited):
                 rows.append(await self.run.storage.store.accounts.read_account(address))
         return rows
 

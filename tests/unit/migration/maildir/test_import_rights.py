@@ -6,12 +6,14 @@ from types import SimpleNamespace
 from typing import Any
 
 from sora.mail.account_report import AccountReport
+from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.migration.dovecot.doveadm import DovecotMailLocation
 from sora.migration.dovecot.survey import DovecotSurvey
 from sora.migration.maildir import import_account
 from sora.migration.maildir.import_options import ImportOptions
 from sora.migration.maildir.move_record import DovecotMoveRecord, write_move_record
 from sora.migration.maildir.state_database import FILE_NAME
+from sora.storage.interfaces.accounts import AccountStatus
 from tests.integration.admin.dovecot_maildir import mail
 from tests.unit.migration.maildir.account import ANN
 from tests.unit.migration.maildir.rights_case import BOB, CARL, RightsCase
@@ -33,6 +35,15 @@ class NameTests(RightsCase):
         for is_move in (False, True):
             self.assertEqual(self.import_list(f"user={LEA} lr", is_part_of_move=is_move), {})
             self.assertIn(f"the rights of '{LEA}' (lr) are not copied", self.notes)
+
+    def test_right_of_a_deleted_account_whose_address_was_passed_on_is_named_and_stops_nothing(self) -> None:
+        self.get_result(self.store.accounts.remove_alias(self.bob.id, LEA))
+        lea = self.get_result(self.store.accounts.create(LEA, "x", DEFAULT_MAILBOXES))
+        self.get_result(self.store.accounts.set_status(lea, AccountStatus.DELETED))
+        self.get_result(self.store.accounts.release_addresses([LEA]))
+        self.get_result(self.store.accounts.add_alias(self.bob.id, LEA))
+        self.assertEqual(self.import_list(f"user={LEA} lr", f"user={CARL} l"), {CARL: "l"})
+        self.assertIn("its user has left", self.notes)
 
     def test_alias_neither_widens_nor_prolongs_the_right_of_its_account(self) -> None:
         self.assertEqual(self.import_list(f"user={BOB} l", f"user={LEA} lr"), {BOB: "l"})
