@@ -260,6 +260,11 @@ class SharingTests(MoveCase):
         self.assertIn(f"note: it shares mailboxes with {self.bob}", self.migrate(*BACK, "--despite-sharing"))
         self.migrate(*BACK, user=self.bob)
 
+    def test_mailbox_that_the_user_can_only_see_stops_no_copy(self) -> None:
+        self.share_work("")
+        self.doveadm("acl set", "Work", f"user={self.bob}", "lookup")
+        self.assertIn("Nothing exists only at the source", self.migrate(user=self.bob))
+
     def test_member_of_a_group_stays_with_an_owner_whose_mail_cannot_be_copied(self) -> None:
         self.share_work("group=staff", "unlisted archive")
         self.admin("groups create", "--group=$staff@example.org")

@@ -373,16 +373,30 @@ class Dovecot:
 
     def _list_guids(self, user: str) -> str:
         """Return a table with the `GUID_FIELDS` of a user's own messages."""
-        fetch, tables = ["-f", "tab", "fetch", "-u", user, "--", GUID_FIELDS, "mailbox"], []
-        for pattern in self._list_own_patterns(user):
+        fetch = ["-f", "tab", "fetch", "-u", user, "--", GUID_FIELDS, "mailbox"]
+        return "".join(self._run_for_readable(user, fetch, [pattern]) for pattern in self._list_own_patterns(user))
+
+    def _run_for_readable(self, user: str, command: Sequence[str], patterns: Sequence[str]) -> str:
+        """Run a command for the mailboxes of some patterns. If that fails, leave out those without mail of the user."""
+        try:
+            return self._run_for_mailboxes([*command, *patterns])
+        except DoveadmInterrupted:
+            raise
+        except PathUnreadable:
+            names = self.run_doveadm(["mailbox", "list", "-u", user, *patterns]).splitlines()
+        namespaces, answers = self._find_user_namespaces(user), []
+        for name in names:
             try:
-                tables.append(self._run_for_mailboxes([*fetch, pattern]))
+                answers.append(self.run_doveadm([*command, name], limit=None))
             except (DoveadmRefusesData, DoveadmLacksMailbox):
                 # Like dsync, pass over a file that is no mbox, such as the log of procmail.
-                for name in self.run_doveadm(["mailbox", "list", "-u", user, pattern]).splitlines():
-                    with suppress(DoveadmRefusesData, DoveadmLacksMailbox):
-                        tables.append(self.run_doveadm([*fetch, name], limit=None))
-        return "".join(tables)
+                continue
+            except PathUnreadable as error:
+                namespace = namespaces.find_namespace(name)
+                is_foreign = namespace.is_shared or (bool(namespace.location) and not namespace.has_other_mail)
+                if isinstance(error, DoveadmInterrupted) or not is_foreign:
+                    raise
+        return "".join(answers)
 
     def _make_shield(self, user: str, fields: Mapping[str, str]) -> SourceShield:
         try:
@@ -418,8 +432,8 @@ class Dovecot:
         # A pattern stays within one namespace, and an unlisted one answers only a call that has no other pattern.
         calls = [sorted({"*", *(f"{one.fixed_prefix}*" for one in namespaces if one.is_listed)})]
         calls += [[f"{one.fixed_prefix}*"] for one in namespaces if one.has_unlisted_mail]
-        command = ["-f", "tab", "mailbox", "status", "-u", user, "messages"]
-        answer = "\n".join(self._run_for_mailboxes([*command, *patterns]) for patterns in calls)
+        command = ["-f", "tab", "mailbox", "status", "-u", user, "--", "messages"]
+        answer = "\n".join(self._run_for_readable(user, command, patterns) for patterns in calls)
         return {name: int(count) for name, count in re.findall(r"(?m)^([^\t\n]+)\t(\d+)", answer)}
 
     def fetch_inbox_field(self, user: str, field: str) -> dict[int, str]:
