@@ -19,13 +19,13 @@ class ReaderPropertyTests(SynchronousTestCase):
         st.floats(0, 1, exclude_max=True),
         st.binary(max_size=9),
     )
-    def test_sni_name_is_parsed_only_from_a_complete_tls_client_hello(
+    def test_fingerprint_is_computed_only_from_a_complete_tls_client_hello(
         self, host: bytes, extensions: list[int], records: int, part: float, rest: bytes
     ) -> None:
         whole = hello(extensions=extensions, records=records, host=host)
         self.assertIsNone(client_hello.parse(whole[: int(len(whole) * part)]))
         found = client_hello.parse(whole + rest)
-        self.assertEqual(found and (found.server_name, found.ja4[:10]), (host.decode("latin-1"), "t13d1516h2"))
+        self.assertEqual(found and found.ja4[:10], "t13d1516h2")
 
     @check_property(300, st.binary(max_size=300))
     def test_tls_client_hello_parser_raises_only_value_error_on_arbitrary_bytes(self, data: bytes) -> None:

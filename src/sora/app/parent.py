@@ -38,7 +38,6 @@ from sora.core import process_requests as requests
 from sora.core.errors import SoraError
 from sora.core.process_requests import A, D, NoDetails, ProcessRequest, RequestMessage
 from sora.mail.searching import shared_search_cache
-from sora.net import lean_reactor
 from sora.observe import metric_sums, metrics
 from sora.observe.meters import Snapshot, set_total
 from sora.storage.postgres.connection.change_page import ChangePage, create_memory, create_page
@@ -119,8 +118,6 @@ class ParentServer(ServerService):
         configuration = self.configuration
         if self.extra_server is not None and self.extra_server not in configuration.servers:
             self._plan_processes(self._worker_count)
-        if configuration.process.transport == "lean":
-            lean_reactor.install(self._reactor)
         self._child_starter.ensure_fork_server()
         if configuration.uses_database(self.only):
             await self._open_database(configuration)

@@ -90,11 +90,8 @@ def make_service(
         return omit_forbidden_servers(apply_ports(loaded, ports or {}))
 
     configuration = read()
-    complaints = configuration.list_unsupported()
     if not configuration.list_started_servers(only):
-        complaints.append(f"there is no server{f' of type {only}' if only else ''} to start")
-    if complaints:
-        raise ConfigurationInvalid(complaints)
+        raise ConfigurationInvalid([f"there is no server{f' of type {only}' if only else ''} to start"])
     raise_open_files_limit()
     logging, workers = configuration.logging, configuration.process.worker_count
     uses_own_log = is_attached or logging.output != "stderr"

@@ -236,9 +236,6 @@ class ServerService(MultiService):
         """Read the configuration again, apply the changes and return them; None if it has errors, which are logged."""
         try:
             new_configuration = self._read_configuration()
-            complaints = new_configuration.list_unsupported()
-            if complaints:
-                raise ConfigurationInvalid(complaints)
             changes = compare_configurations(self.configuration, new_configuration, has_children=self.has_children)
             server_log.apply_settings(changes.configuration.logging, self.hostname)
             self.apply_changes(changes)

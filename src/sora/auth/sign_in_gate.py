@@ -61,13 +61,10 @@ class SignInGate:
     )
     """The number of connections by account and network."""
 
-    def list_mechanisms(self, *, bindable: bool) -> MechanismTable:
-        """Return the SASL mechanisms that are offered where a password may be sent.
-
-        `bindable`: the connection supports channel binding.
-        """
+    def list_mechanisms(self) -> MechanismTable:
+        """Return the SASL mechanisms that are offered where a password may be sent."""
         tokens, proofs = self.authenticator.tokens, self.authenticator.proofs
-        return list_offered(tokens=tokens is not None, proofs=proofs is not None and proofs.is_offered, bound=bindable)
+        return list_offered(tokens=tokens is not None, proofs=proofs is not None and proofs.is_offered)
 
     def adopt(self, other: "SignInGate") -> None:
         """Take the settings of another gate."""

@@ -252,16 +252,3 @@ class Configuration:
         """Return the limits of accounts without a quota of their own."""
         section = self.quota
         return QuotaLimits(storage=section.storage, messages=section.messages, mailboxes=section.mailboxes)
-
-    def list_unsupported(self) -> list[str]:
-        """Return an error for each server whose settings the other settings do not support."""
-        if self.process.transport != "stock":
-            return []
-        return [
-            f'servers.{server.name}.client_filters: ja4_fingerprint cannot be used with process.transport = "stock"'
-            for server in self.list_started_servers("imap")
-            if any(
-                client_filter.ja4_fingerprint is not None
-                for client_filter in (*self.server.client_filters, *server.client_filters)
-            )
-        ]

@@ -3,7 +3,7 @@
 import attrs
 
 from sora.config import host_resources
-from sora.config.kinds import DURATION, HOST_NAME, SIZE, choice, in_range, integer
+from sora.config.kinds import DURATION, HOST_NAME, SIZE, in_range, integer
 from sora.config.setting import setting
 from sora.core import limits
 
@@ -27,10 +27,6 @@ class ProcessSection:
     )
     shutdown_timeout: float = setting(
         DURATION, 10.0, "How long commands and deliveries may take to finish when the server stops."
-    )
-
-    transport: str = setting(
-        choice("lean", "stock"), "lean", "`lean` writes at once and uses less CPU; `stock` is Twisted's own."
     )
 
     @property

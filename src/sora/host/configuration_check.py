@@ -68,9 +68,6 @@ def _make_warning(where: str, text: str) -> ConfigurationRemark:
 
 def check_configuration(configuration: Configuration, *, certificates: bool = True) -> Iterator[ConfigurationRemark]:
     """Yield all errors and warnings about a configuration, if wanted also about the certificates for clients."""
-    for complaint in configuration.list_unsupported():
-        setting, _, text = complaint.partition(": ")
-        yield _make_error(setting, text)
     if not configuration.list_started_servers():
         yield _make_error("servers", "no server is started")
     if certificates:

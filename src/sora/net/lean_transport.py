@@ -40,7 +40,7 @@ from twisted.internet.protocol import Protocol
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from sora.aio import Reactor, call_after_turn
+from sora.aio import Reactor
 from sora.protocols.wire.client_hello import HELLO_MAX
 
 READ_SIZE: Final = 65_536
@@ -186,7 +186,7 @@ class LeanConnection:
         if self.connected and not self.disconnecting:
             self.disconnecting = True
             if not (self._size or self._listening):
-                call_after_turn(self.reactor, self._finish)
+                self.reactor.callLater(0, self._finish)
 
     def loseWriteConnection(self) -> None:
         """Shut down the sending side after all output was sent; has no effect in TLS."""

@@ -1,7 +1,7 @@
 """A listening socket behind proxies: a connection starts when its PROXY header has arrived.
 
-Exactly the octets of the header are removed from the socket. The transport, lean or Twisted's, reads the rest, TLS
-included, as if there had been no header.
+Exactly the octets of the header are removed from the socket. The transport reads the rest, TLS included, as if
+there had been no header.
 """
 
 import socket
@@ -9,7 +9,6 @@ from typing import Any, Final
 
 from twisted.internet.interfaces import IDelayedCall, ILoggingContext, IReadDescriptor
 from twisted.internet.protocol import Factory
-from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
@@ -35,12 +34,10 @@ class ProxiedPort(LeanPort):
         reactor: Reactor,
         proxies: TrustedProxies,
         tls: Any = None,
-        lean: bool = True,
     ) -> None:
-        """Take over a listening socket as `LeanPort` does; without `lean`, connections use Twisted's transports."""
+        """Take over a listening socket as `LeanPort` does."""
         super().__init__(listening, factory, reactor=reactor, tls=tls)
         self._proxies = proxies
-        self._stock_factory: _ProxiedFactory | None = None if lean else _ProxiedFactory(factory)
         self.pending_connections: set[PendingProxiedConnection] = set()
         """Connections whose header is incomplete."""
         address = listening.getsockname()
@@ -82,47 +79,14 @@ class ProxiedPort(LeanPort):
         if ahead and self._tls is not None:
             self.refuse(accepted, peer, "it begins neither with a PROXY header nor with TLS")
             return
-        if self._stock_factory is None:
-            protocol = self._start_connection(accepted, peer, origin)
-        else:
-            protocol = self._start_stock_connection(self._stock_factory, accepted, origin)
+        protocol = self._start_connection(accepted, peer, origin)
         if ahead and protocol is not None:
             protocol.dataReceived(ahead)
-
-    def _start_stock_connection(
-        self, factory: "_ProxiedFactory", accepted: socket.socket, origin: ForwardedOrigin | None
-    ) -> Any:
-        accepted.setblocking(False)
-        factory.origin = origin
-        outer: Any = factory
-        if self._tls is not None:
-            outer = TLSMemoryBIOFactory(self._tls, False, factory, clock=self._reactor)
-        # Twisted's transport has duplicated the descriptor.
-        self._reactor.adoptStreamConnection(accepted.fileno(), accepted.family, outer)
-        accepted.close()
-        return factory.protocol
 
 
 def _find_host(peer: Any) -> str:
     """Return the host of an address from `accept`; empty for a unix socket."""
     return str(peer[0]) if isinstance(peer, tuple) else ""
-
-
-class _ProxiedFactory(Factory):
-    """Creates the protocols of one connection after the other, and tells them who the client is."""
-
-    noisy = False
-
-    def __init__(self, factory: Factory) -> None:
-        self._factory = factory
-        self.origin: ForwardedOrigin | None = None
-        self.protocol: Any = None
-
-    def buildProtocol(self, addr: Any) -> Any:
-        self.protocol = self._factory.buildProtocol(addr)
-        if self.protocol is not None and self.origin is not None:
-            self.protocol.introduce(self.origin)
-        return self.protocol
 
 
 @implementer(IReadDescriptor, ILoggingContext)

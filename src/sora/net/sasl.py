@@ -3,25 +3,19 @@
 from base64 import b64encode
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any, Final
 
 import attrs
-from cryptography.hazmat.primitives import hashes
-from OpenSSL import SSL
 
 from sora.auth.certificate import CertificateNames
 from sora.auth.login import SignedIn
 from sora.auth.sign_in_gate import SignInGate
 from sora.core.errors import AuthenticationFailed, Impossible
 from sora.protocols.sasl.exchange import (
-    CHANNEL_BOUND,
     LINE_MAX,
-    PROOF_MECHANISMS,
     TOKEN_LINE_MAX,
     TOKEN_MECHANISMS,
     SaslExchange,
 )
-from sora.protocols.sasl.scram import ScramMechanism
 from sora.protocols.sasl.steps import (
     CertificateEvidence,
     PasswordEvidence,
@@ -31,31 +25,6 @@ from sora.protocols.sasl.steps import (
     SaslMechanism,
     TokenEvidence,
 )
-
-_LABEL: Final = b"EXPORTER-Channel-Binding"
-_KEY_SIZE: Final = 32
-
-
-def is_bindable(transport: Any) -> bool:
-    """Return whether `find_bindings` will have a result once TLS has begun."""
-    handle = getattr(transport, "getHandle", None)
-    return handle is not None and isinstance(handle(), SSL.Connection)
-
-
-def find_bindings(transport: Any) -> dict[str, bytes]:
-    """Return the binding data of a TLS connection by SCRAM's names; call it after the handshake."""
-    if not is_bindable(transport):
-        return {}
-    connection: SSL.Connection = transport.getHandle()
-    bindings = {"tls-exporter": connection.export_keying_material(_LABEL, _KEY_SIZE, b"")}
-    certificate = connection.get_certificate(as_cryptography=True)
-    if certificate is not None and certificate.signature_hash_algorithm is not None:
-        algorithm = certificate.signature_hash_algorithm
-        # RFC 5929 4.1: the hash of the certificate's signature, but SHA-256 in place of MD5 and SHA-1.
-        weak = isinstance(algorithm, hashes.MD5 | hashes.SHA1)
-        bindings["tls-server-end-point"] = certificate.fingerprint(hashes.SHA256() if weak else algorithm)
-    return bindings
-
 
 ChallengeSender = Callable[[bytes], Awaitable[bytes]]
 """Sends a SASL challenge and returns the peer's answer, both in base64."""
@@ -72,8 +41,6 @@ class SaslSignIn:
     hop: str
     """The direct peer, as for `SignInGate.admit_with_password`."""
     secure: bool
-    find_bindings: Callable[[], dict[str, bytes]]
-    """Returns the channel binding data of the connection; empty if there is none."""
     client_certificate: CertificateNames | None = None
     """The client's certificate from the TLS handshake."""
 
@@ -83,8 +50,6 @@ class SaslSignIn:
         Raises as `SignInGate.admit_with_password`, `SaslError` for a malformed or cancelled exchange, and
         `IssuerUnavailable`.
         """
-        if self.mechanism in PROOF_MECHANISMS:
-            make = partial(ScramMechanism, self.find_bindings(), plus=self.mechanism == CHANNEL_BOUND)
         exchange = SaslExchange(make(), line_max=TOKEN_LINE_MAX if self.mechanism in TOKEN_MECHANISMS else LINE_MAX)
         step = exchange.start(initial)
         while isinstance(step, SaslChallenge):

@@ -4,7 +4,6 @@ import ssl
 from typing import Any, Final
 
 from cryptography import x509
-from OpenSSL import SSL
 from twisted.internet.defer import Deferred
 
 from sora.auth.certificate import CertificateNames, read_names
@@ -73,22 +72,16 @@ _DISCONNECT_TEXTS: Final = ("unexpected eof",)
 
 
 def get_client_certificate(transport: Any) -> x509.Certificate | None:
-    """Return the client's certificate from a lean or Twisted transport, or None."""
+    """Return the certificate that the client of a transport has shown, or None."""
     certificate = transport.getPeerCertificate()
-    if isinstance(certificate, bytes):
-        return x509.load_der_x509_certificate(certificate)
-    return None if certificate is None else certificate.to_cryptography()
+    return None if certificate is None else x509.load_der_x509_certificate(certificate)
 
 
 def describe_failure(reason: BaseException) -> str:
     """Return why a handshake failed; empty if the peer has only disconnected."""
-    if isinstance(reason, ssl.SSLError):
-        text = (reason.reason or "").replace("_", " ").lower()
-        detail = getattr(reason, "verify_message", "")
-    elif isinstance(reason, SSL.Error) and reason.args and isinstance(reason.args[0], list):
-        text, detail = "; ".join(error[-1] for error in reason.args[0]).lower(), ""
-    else:
+    if not isinstance(reason, ssl.SSLError):
         return ""
+    text, detail = (reason.reason or "").replace("_", " ").lower(), getattr(reason, "verify_message", "")
     if not text or any(words in text for words in _DISCONNECT_TEXTS):
         return ""
     meaning = next((meaning for phrases, meaning in _FAILURE_TEXTS if any(words in text for words in phrases)), text)

@@ -15,9 +15,6 @@ from tests.support.programs import free_ports, run
 
 USER, PASSWORD = "jörg@example.org", "pässword, =2C"
 SERVER = """
-[process]
-transport = "stock"
-
 [servers.starttls]
 type = "imap"
 addr = "127.0.0.1:{port}"
@@ -44,15 +41,9 @@ class ScramTests(unittest.SynchronousTestCase):
         return run(*command, f"--authentication-id={USER}", f"--password={password}", *options, expect=expect).stdout
 
     def test_scram_login_with_gsasl_succeeds_only_with_the_right_password(self) -> None:
-        # gsasl aborts if channel binding is offered but it was told not to use it.
         self.assertIn(". OK [CAPABILITY", self.gsasl("--mechanism=SCRAM-SHA-256", "--no-cb"))
         said = self.gsasl("--mechanism=SCRAM-SHA-256", "--no-cb", password="wrong", expect=1)
         self.assertIn(". NO [AUTHENTICATIONFAILED]", said)
-
-    def test_gsasl_logs_in_with_scram_channel_binding(self) -> None:
-        said = self.gsasl("--mechanism=SCRAM-SHA-256-PLUS")
-        self.assertIn("AUTH=SCRAM-SHA-256-PLUS", said)
-        self.assertIn(". OK [CAPABILITY", said)
 
     def test_mbsync_logs_in_with_scram_through_cyrus_sasl(self) -> None:
         require("mbsync")

@@ -124,7 +124,7 @@ class RequiredHeaderCase(ProxiedPortCase):
         path = f"{directory.name}/s"
         listening = bind_socket(UnixAddress(path))
         self.addCleanup(listening.close)
-        port = serve_socket(listening, self.factory, self.reactor, lean=self.lean, proxies=TrustedProxies(networks=[]))
+        port = serve_socket(listening, self.factory, self.reactor, proxies=TrustedProxies(networks=[]))
         with socket.socket(socket.AF_UNIX) as client:
             client.connect(path)
             client.setblocking(False)
@@ -173,49 +173,25 @@ class OptionalHeaderCase(ProxiedPortCase):
             self.assertIn("neither with a PROXY header nor with TLS", self.lines[0])
 
 
-class LeanClearRequiredTests(RequiredHeaderCase, SynchronousTestCase):
-    lean, secure = True, False
+class ClearRequiredTests(RequiredHeaderCase, SynchronousTestCase):
+    secure = False
 
 
-class LeanSecureRequiredTests(RequiredHeaderCase, SynchronousTestCase):
-    lean, secure = True, True
+class SecureRequiredTests(RequiredHeaderCase, SynchronousTestCase):
+    secure = True
 
 
-class StockClearRequiredTests(RequiredHeaderCase, SynchronousTestCase):
-    lean, secure = False, False
+class ClearUntrustedTests(UntrustedProxyCase, SynchronousTestCase):
+    secure = False
 
 
-class StockSecureRequiredTests(RequiredHeaderCase, SynchronousTestCase):
-    lean, secure = False, True
+class SecureUntrustedTests(UntrustedProxyCase, SynchronousTestCase):
+    secure = True
 
 
-class LeanClearUntrustedTests(UntrustedProxyCase, SynchronousTestCase):
-    lean, secure = True, False
+class ClearOptionalTests(OptionalHeaderCase, SynchronousTestCase):
+    secure = False
 
 
-class LeanSecureUntrustedTests(UntrustedProxyCase, SynchronousTestCase):
-    lean, secure = True, True
-
-
-class StockClearUntrustedTests(UntrustedProxyCase, SynchronousTestCase):
-    lean, secure = False, False
-
-
-class StockSecureUntrustedTests(UntrustedProxyCase, SynchronousTestCase):
-    lean, secure = False, True
-
-
-class LeanClearOptionalTests(OptionalHeaderCase, SynchronousTestCase):
-    lean, secure = True, False
-
-
-class LeanSecureOptionalTests(OptionalHeaderCase, SynchronousTestCase):
-    lean, secure = True, True
-
-
-class StockClearOptionalTests(OptionalHeaderCase, SynchronousTestCase):
-    lean, secure = False, False
-
-
-class StockSecureOptionalTests(OptionalHeaderCase, SynchronousTestCase):
-    lean, secure = False, True
+class SecureOptionalTests(OptionalHeaderCase, SynchronousTestCase):
+    secure = True

@@ -7,7 +7,8 @@ import socket
 import ssl
 import zlib
 
-from tests.integration.serving import ANNA, HOST, PASSWORD, TIMEOUT, RunningServer, ServiceTests, in_thread, message
+from tests.integration.net.tls_clients import make_unverified_context
+from tests.integration.serving import ANNA, HOST, PASSWORD, TIMEOUT, ServiceTests, in_thread, message
 from tests.support.long import long_test
 from tests.unit.protocols.wire.headers import CLIENT, JA4, SERVER, binary, value
 
@@ -53,27 +54,13 @@ addr = "127.0.0.1:0"
 """
 
 
-def make_unverified_context() -> ssl.SSLContext:
-    """Return a context that accepts any certificate."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
-    return context
-
-
 class StartTlsTests(ServiceTests):
-    """STARTTLS, over lean transports."""
+    """STARTTLS."""
 
     reuses_connections = True
-    transport = "lean"
-
-    async def start_server(self, *tables: str) -> RunningServer:
-        """Start a server on the transports of this class."""
-        text = self.text(*tables).replace("[process]\n", f'[process]\ntransport = "{self.transport}"\n')
-        return (await self.start(text))[1]
 
     async def test_imap_client_can_fetch_mail_after_enabling_both_starttls_and_compression(self) -> None:
-        answers = await self.start_server(CLEAR)
+        _, answers = await self.serve(CLEAR)
 
         def talk() -> None:
             answers.deliver(message("hello", 50_000))
@@ -100,7 +87,7 @@ class StartTlsTests(ServiceTests):
 
     # Covers T1 of docs/develop/test-cases.md.
     async def test_commands_pipelined_after_starttls_are_not_executed(self) -> None:
-        answers = await self.start_server(CLEAR)
+        _, answers = await self.serve(CLEAR)
 
         def talk() -> None:
             for pieces in ((b"a STARTTLS\r\nb LOGOUT\r\n",), (b"a STARTTLS\r\n", b"b LOGOUT\r\n")):
@@ -120,9 +107,7 @@ class StartTlsTests(ServiceTests):
         await in_thread(talk)
 
     async def test_lmtp_delivers_mail_after_starttls(self) -> None:
-        answers = await self.start_server(
-            '[servers.relay]\ntype = "lmtp"\naddr = "127.0.0.1:0"\ntls_use_starttls = true\n'
-        )
+        _, answers = await self.serve('[servers.relay]\ntype = "lmtp"\naddr = "127.0.0.1:0"\ntls_use_starttls = true\n')
 
         def talk() -> None:
             with smtplib.LMTP(HOST, answers.ports["relay"], local_hostname="client.example") as client:
@@ -138,13 +123,6 @@ class StartTlsTests(ServiceTests):
                 self.assertIn(b"LMTPS", reader.fetch("1", "(BODY.PEEK[HEADER])")[1][0][1])  # type: ignore[index]
 
         await in_thread(talk)
-
-
-@long_test
-class StockStartTlsTests(StartTlsTests):
-    """The same over Twisted's own transports."""
-
-    transport = "stock"
 
 
 class FilterTests(ServiceTests):

@@ -43,7 +43,7 @@ class ValidationTests(unittest.TestCase):
     def setUp(self) -> None:
         self.away = False
         factory: Any = ValidationFactory(self.find, reactor)
-        self.listener = ServerListener(factory, parse_address(f"{HOST}:0"), reactor=reactor, lean=True)
+        self.listener = ServerListener(factory, parse_address(f"{HOST}:0"), reactor=reactor)
         self.listener.startService()
         self.addCleanup(self.listener.stopService)
 

@@ -71,7 +71,7 @@ class TwoCertificateCase(SteppedReactorCase):
         return client
 
 
-class SniCase(TwoCertificateCase):
+class SniTests(TwoCertificateCase, SynchronousTestCase):
     """The certificate that clients get."""
 
     def served(self, host: str | None) -> bytes:
@@ -113,7 +113,7 @@ class SniCase(TwoCertificateCase):
         self.assertEqual({name: repr(value) for name, value in vars(self.certificates).items()}, known)
 
 
-class ClientCertificateCase(TwoCertificateCase):
+class ClientCertificateTests(TwoCertificateCase, SynchronousTestCase):
     """Client certificates."""
 
     clients = True
@@ -142,7 +142,7 @@ class ClientCertificateCase(TwoCertificateCase):
             self.assertIn(why, self.read_failure_reason())
 
 
-class NoTlsCase(TwoCertificateCase):
+class NoTlsTests(TwoCertificateCase, SynchronousTestCase):
     """Failure messages for clients that do not speak TLS."""
 
     def test_tls_handshake_error_explains_that_the_client_sent_plaintext(self) -> None:
@@ -165,27 +165,3 @@ class NoTlsCase(TwoCertificateCase):
             reason = self.more[-1].reason
             assert reason is not None and reason.value is not None
             self.assertEqual(tls_state.describe_failure(reason.value), "", said)
-
-
-class LeanSniTests(SniCase, SynchronousTestCase):
-    lean = True
-
-
-class StockSniTests(SniCase, SynchronousTestCase):
-    lean = False
-
-
-class LeanClientCertificateTests(ClientCertificateCase, SynchronousTestCase):
-    lean = True
-
-
-class StockClientCertificateTests(ClientCertificateCase, SynchronousTestCase):
-    lean = False
-
-
-class LeanNoTlsTests(NoTlsCase, SynchronousTestCase):
-    lean = True
-
-
-class StockNoTlsTests(NoTlsCase, SynchronousTestCase):
-    lean = False

@@ -1,4 +1,4 @@
-"""The transport contract, tested for the lean transports and Twisted's own, with and without TLS.
+"""The transport contract, with and without TLS.
 
 Each test steps its own reactor by hand and uses a plain socket as the client, to check what a peer sees.
 """
@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Any
 
 from OpenSSL import SSL
-from twisted import version as twisted_version
 from twisted.internet.error import ConnectionAborted, ConnectionDone, ConnectionLost
 from twisted.internet.interfaces import IConsumer, IPushProducer, ITransport
 from twisted.trial.unittest import SynchronousTestCase
@@ -120,10 +119,6 @@ class TransportContract(SteppedReactorCase):
 
     # ------------------------------------------------------------ ends
 
-    def list_close_reasons(self, reason: type) -> list[type]:
-        """Return the acceptable close reasons; Twisted's TLS may report any of them as `ConnectionLost`."""
-        return [reason, ConnectionLost] if self.secure and not self.lean else [reason]
-
     def test_closing_a_transport_sends_pending_output_before_it_reports_the_disconnect(self) -> None:
         client = self.connect()
         self.server.transport.write(b"x" * LARGE_SIZE)
@@ -168,7 +163,7 @@ class TransportContract(SteppedReactorCase):
         self.server.transport.abortConnection()
         self.server.transport.abortConnection()
         self.server.transport.write(b"more")
-        self.assertIn(self.wait_for_close(), self.list_close_reasons(ConnectionAborted))
+        self.assertIn(self.wait_for_close(), [ConnectionAborted])
         self.assertEqual(self.server.calls.count("lost"), 1)
         self.assertIn("stop", self.server.calls)
         with contextlib.suppress(OSError):
@@ -242,7 +237,7 @@ class TransportContract(SteppedReactorCase):
 
         self.server.on_data = fail
         client.send(b"x")
-        self.assertIn(self.wait_for_close(), self.list_close_reasons(ValueError))
+        self.assertIn(self.wait_for_close(), [ValueError])
         self.assertEqual(len(self.flushLoggedErrors(ValueError)), 1)
         self.more[1].on_data = lambda server, data: server.transport.write(data)
         other.send(b"still there")
@@ -301,7 +296,7 @@ class TransportContract(SteppedReactorCase):
         self.turn(2)
         self.server.transport.write(b"hello")
         self.assertEqual(self.read(client, 5), b"hello")
-        again = serve_socket(self.listening, self.factory, self.reactor, lean=self.lean)
+        again = serve_socket(self.listening, self.factory, self.reactor)
         with socket.socket() as other:
             other.connect(self.listening.getsockname())
             self.until(lambda: len(self.more) == 2)
@@ -311,8 +306,6 @@ class TransportContract(SteppedReactorCase):
 
     def test_connection_is_closed_if_the_factory_builds_no_protocol(self) -> None:
         self.factory.buildProtocol = lambda addr: None  # type: ignore[method-assign,assignment]
-        if self.secure and not self.lean:
-            return
         with socket.socket() as client:
             client.connect(self.listening.getsockname())
             client.setblocking(False)
@@ -374,7 +367,7 @@ class PlainContract(TransportContract):
         listening = bind_socket(UnixAddress(path))
         self.addCleanup(Path(path).unlink)
         self.addCleanup(listening.close)
-        port = serve_socket(listening, self.factory, self.reactor, lean=self.lean)
+        port = serve_socket(listening, self.factory, self.reactor)
         self.server.on_data = lambda server, data: server.transport.write(repr(server.transport.getPeer()).encode())
         with socket.socket(socket.AF_UNIX) as client:
             client.connect(path)
@@ -503,17 +496,11 @@ class TlsContract(TransportContract):
         self.wait_for_close()
 
 
-class LeanClearTests(PlainContract, SynchronousTestCase):
-    lean = True
+class ClearTests(PlainContract, SynchronousTestCase):
+    pass
 
 
-class StockClearTests(PlainContract, SynchronousTestCase):
-    lean = False
-
-
-class LeanSecureTests(TlsContract, SynchronousTestCase):
-    lean = True
-
+class SecureTests(TlsContract, SynchronousTestCase):
     def test_client_can_resume_a_tls_session(self) -> None:
         first = self.connect()
         self.server.transport.write(b"ticket comes first")
@@ -534,12 +521,3 @@ class LeanSecureTests(TlsContract, SynchronousTestCase):
 
         self.until(done)
         self.assertTrue(again.session_reused)
-
-
-class StockSecureTests(TlsContract, SynchronousTestCase):
-    lean = False
-
-    def test_transport_raises_type_error_if_anything_except_bytes_is_written(self) -> None:
-        if twisted_version.major < 26:
-            self.skipTest("Twisted 25 buffers text for TLS without checking its type")
-        super().test_transport_raises_type_error_if_anything_except_bytes_is_written()

@@ -10,7 +10,6 @@ from pathlib import Path
 from time import monotonic
 from typing import Any
 
-import twisted.protocols.tls
 from twisted.internet.epollreactor import EPollReactor
 from twisted.internet.error import ConnectionDone
 from twisted.internet.protocol import Factory, Protocol
@@ -18,7 +17,6 @@ from twisted.python.failure import Failure
 
 from sora.core.listening import TcpAddress
 from sora.core.origin import ForwardedOrigin
-from sora.net import lean_reactor
 from sora.net.connection_limits import TrustedProxies
 from sora.net.listeners import bind_socket, serve_socket
 from sora.net.tls import ServerCertificates, ensure_self_signed
@@ -95,9 +93,8 @@ def discard(reactor: Any) -> None:
 
 
 class SteppedReactorCase:
-    """A port and its reactor; `lean` and `secure` say which transport serves, `proxies` who sends PROXY headers."""
+    """A port and its reactor; `secure` says whether it has TLS, `proxies` who sends PROXY headers."""
 
-    lean: bool
     secure: bool
     proxies: TrustedProxies | None = None
     assertEqual: Any
@@ -113,10 +110,6 @@ class SteppedReactorCase:
     def setUp(self) -> None:
         self.reactor: Any = make_stepped_reactor()
         self.addCleanup(discard, self.reactor)
-        # Twisted's TLS would wait for the turns of trial's reactor.
-        self.patch(twisted.protocols.tls, "_get_default_clock", lambda: self.reactor)
-        if self.lean:
-            self.assertTrue(lean_reactor.install(self.reactor))
         directory = Path(self.mktemp())
         directory.mkdir()
         self.certificates = self.make_certificates(directory)
@@ -135,9 +128,7 @@ class SteppedReactorCase:
         self.addCleanup(self.listening.close)
         self.listening.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SMALL)
         tls = self.certificates if self.secure else None
-        self.port = serve_socket(
-            self.listening, self.factory, self.reactor, tls=tls, lean=self.lean, proxies=self.proxies
-        )
+        self.port = serve_socket(self.listening, self.factory, self.reactor, tls=tls, proxies=self.proxies)
 
     def make_certificates(self, directory: Path) -> ServerCertificates:
         """Return the certificates for TLS ports."""

@@ -256,10 +256,6 @@ class FailureTests(ProcessTests):
         self.config.unlink()
         self.assertIn("cannot be read: No such file or directory", self.complaint())
 
-    def test_server_refuses_to_start_with_a_ja4_fingerprint_filter_on_the_stock_transport(self) -> None:
-        self.configure('[process]\ntransport = "stock"\n[[server.client_filters]]\nja4_fingerprint = "^t13"\n')
-        self.assertIn('ja4_fingerprint cannot be used with process.transport = "stock"', self.complaint())
-
     def test_twistd_plugin_for_lmtp_fails_to_start_if_no_lmtp_server_is_configured(self) -> None:
         self.config.write_text('[servers.imap]\naddr = "127.0.0.1:0"\n')
         self.assertIn("there is no server of type lmtp to start", self.complaint("sora-lmtp"))

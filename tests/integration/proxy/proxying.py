@@ -55,9 +55,7 @@ class ProxyTests(ServiceTests):
 
     reuses_connections = True
 
-    async def proxy(
-        self, type: str, *backends: int, settings: str = "", transport: str = "lean"
-    ) -> tuple[SingleProcessServer, int]:
+    async def proxy(self, type: str, *backends: int, settings: str = "") -> tuple[SingleProcessServer, int]:
         """Start a node that has only a proxy, with neither database nor messages; returns it and its port."""
         # On a busy machine, the first client would be greeted without the capabilities of the backend.
         self.patch(backend_health, "FIRST_ANSWER_TIMEOUT", TIMEOUT)
@@ -65,7 +63,6 @@ class ProxyTests(ServiceTests):
         text = f"""
 [process]
 hostname = "localhost"
-transport = "{transport}"
 shutdown_timeout = "5s"
 [embedded]
 state = "{self.state}/proxy"

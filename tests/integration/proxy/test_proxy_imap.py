@@ -310,15 +310,12 @@ class ImapProxyTests(ProxyTests):
                 found = client.fetch("1:*", "(BODY.PEEK[])")[1]
                 return b"".join(part[1] for part in found if isinstance(part, tuple))
 
-        for transport in ("lean", "stock"):
-            _, port = await self.proxy(
-                "imap_proxy", backend.ports["imaps"], settings=f"tls = true\n{behind}", transport=transport
-            )
-            self.assertTrue((await in_thread(talk, port)).endswith(large))
+        _, port = await self.proxy("imap_proxy", backend.ports["imaps"], settings=f"tls = true\n{behind}")
+        self.assertTrue((await in_thread(talk, port)).endswith(large))
 
-    async def test_imap_proxy_still_answers_after_a_half_close_on_the_stock_twisted_transport(self) -> None:
+    async def test_imap_proxy_still_answers_after_a_half_close(self) -> None:
         backend = await self.backend()
-        _, port = await self.proxy("imap_proxy", backend.ports["imap"], transport="stock")
+        _, port = await self.proxy("imap_proxy", backend.ports["imap"])
 
         def talk() -> bytes:
             client = RawClient(port)

@@ -115,7 +115,8 @@ class LmtpTests(TestCase):
         await deferToThread(self._greeting, port)
         [connection] = self.factory.connections
         accepted: Any = connection.transport
-        self.assertTrue(accepted.getTcpNoDelay() and accepted.getTcpKeepAlive())
+        for option in ((socket.IPPROTO_TCP, socket.TCP_NODELAY), (socket.SOL_SOCKET, socket.SO_KEEPALIVE)):
+            self.assertTrue(accepted.getHandle().getsockopt(*option))
         self.client.close()
         await self.factory.drain()
 

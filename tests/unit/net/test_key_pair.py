@@ -60,8 +60,6 @@ class KeyPairTests(SynchronousTestCase):
             # A client that trusts only the root accepts it, so the intermediates were sent.
             certificates = ServerCertificates(cert, self.key)
             self.assertEqual(self.sent(certificates), [LEAF.certificate])
-            stock: Any = certificates.serverConnectionForTLS(None).get_context()
-            stock.check_privatekey()
         self.assertTrue(key_pair.read_key_pair(self.cert, self.key).is_chain_ordered)
         self.assertEqual(self.sent(ServerCertificates(self.cert, self.key)), [LEAF.certificate])
 
@@ -83,7 +81,6 @@ class KeyPairTests(SynchronousTestCase):
             key = self.file("sealed.pem", LEAF.private(shape, PASSWORD))
             certificates = ServerCertificates(self.cert, key, password=Secret(PASSWORD.decode()))
             self.assertEqual(self.sent(certificates), [LEAF.certificate])
-            certificates.serverConnectionForTLS(None).get_context().check_privatekey()
             self.assertIn(
                 f"{key}: the configured password does not decrypt it", self.complaint(self.cert, key, b"wrong")
             )

@@ -8,6 +8,7 @@ from typing import Any
 
 from twisted.internet.protocol import Factory
 from twisted.internet.task import Clock
+from twisted.logger import capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.net import lean_port
@@ -104,7 +105,9 @@ class PortTests(SynchronousTestCase):
     def test_listener_closes_pending_connections_if_it_runs_out_of_file_descriptors(self) -> None:
         waiting = [FakeSocket() for _ in range(3)]
         port = self.port(errno.EMFILE, *waiting)
-        port.doRead()
+        with capturedLogs() as events:
+            port.doRead()
+        self.assertEqual([event["event"] for event in events], ["connections-refused"])
         self.assertEqual([one.closed for one in waiting], [True] * 3)
         self.assertIn(port, self.reactor.readers)
         self.assertEqual(self.made, [])

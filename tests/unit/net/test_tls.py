@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import Any
 
 from cryptography import x509
-from OpenSSL import SSL
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.net import tls
@@ -47,18 +46,7 @@ class CertificateTests(SynchronousTestCase):
         self.assertNotEqual(cert.read_bytes(), second)
 
     def served(self, certificates: tls.ServerCertificates) -> Any:
-        return certificates.serverConnectionForTLS(None).get_context()
-
-    def test_changed_certificate_file_is_served_after_the_next_periodic_check(self) -> None:
-        cert, key = tls.ensure_self_signed(self.directory, "h")
-        certificates = tls.ServerCertificates(cert, key, clock=lambda: self.now)
-        first = self.served(certificates)
-        key.unlink()
-        tls.ensure_self_signed(self.directory, "h")
-        self.assertIs(self.served(certificates), first)
-        self.now += tls.FILE_CHECK_INTERVAL
-        self.assertIsNot(self.served(certificates), first)
-        self.assertFalse(certificates.reload())
+        return certificates.ssl_context()
 
     def test_ssl_context_is_rebuilt_after_the_certificate_files_change(self) -> None:
         cert, key = tls.ensure_self_signed(self.directory, "h")
@@ -126,15 +114,6 @@ class CertificateTests(SynchronousTestCase):
             self.assertEqual(found.get_values_for_type(x509.DNSName), names)
             there = "192.0.2.1" in map(str, found.get_values_for_type(x509.IPAddress))
             self.assertEqual(there, host == "192.0.2.1")
-
-    def test_tls_contexts_register_no_cffi_callbacks(self) -> None:
-        """A hardened service may not map memory that is both writable and executable."""
-        cert, key = tls.ensure_self_signed(self.directory, "h")
-        for name in ("set_verify", "set_info_callback", "set_passwd_cb", "set_alpn_select_callback"):
-            self.patch(SSL.Context, name, lambda *_: self.fail("it wants to be called back"))
-        certificates = tls.ServerCertificates(cert, key)
-        certificates.ssl_context()
-        certificates.serverConnectionForTLS(None)
 
 
 class WarningLog:

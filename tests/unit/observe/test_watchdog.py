@@ -8,7 +8,6 @@ from twisted.logger import LogLevel, globalLogPublisher
 from twisted.trial import unittest
 
 from sora import aio
-from sora.net import lean_reactor
 from sora.observe.log import log_settings
 from sora.observe.watchdog import LOG_INTERVAL, WARN_LIMIT, ReactorWatchdog, _WatchedPoller
 from tests.support.metric_values import read_metric
@@ -174,7 +173,7 @@ class WatchdogTests(unittest.SynchronousTestCase):
         class TurnEvent(threading.Event):
             def wait(self, timeout: float | None = None) -> bool:
                 done.append("waits")
-                watched.poll()
+                watched.poll(0, 1)
                 return self.is_set()
 
         class StopEvent(threading.Event):
@@ -194,6 +193,18 @@ class WatchdogTests(unittest.SynchronousTestCase):
         self.watchdog.stopService()
         self.assertIs(self.reactor._poller, self.inner)
 
+    def test_turn_asks_for_a_limited_number_of_events(self) -> None:
+        self.reactor._poller.poll(0.5, 3_000)
+        self.assertEqual(self.inner.calls[-1], (0.5, 256))
+
+    def test_turn_takes_no_further_event_after_its_time(self) -> None:
+        self.patch(self.reactor._poller, "_poll", lambda *_: [(descriptor, 1) for descriptor in range(9)])
+        for seconds, expected in ((0.004, 3), (0.0, 9)):
+            taken = 0
+            for _ in self.reactor._poller.poll(0, 9):
+                taken, self.now = taken + 1, self.now + seconds
+            self.assertEqual(taken, expected)
+
     def test_watchdog_starts_and_stops_without_error_on_an_unsupported_reactor(self) -> None:
         watchdog = ReactorWatchdog(object())
         watchdog.startService()
@@ -201,12 +212,11 @@ class WatchdogTests(unittest.SynchronousTestCase):
         watchdog.stopService()
         self.assertFalse(watchdog.running)
 
-    def test_watchdog_detects_a_stall_in_the_optimized_epoll_reactor_too(self) -> None:
+    def test_watchdog_detects_a_stall_in_the_real_epoll_reactor(self) -> None:
         from twisted.internet.epollreactor import EPollReactor
 
         reactor = EPollReactor()
         self.addCleanup(reactor._poller.close)
-        self.assertTrue(lean_reactor.install(reactor))
         watchdog = ReactorWatchdog(reactor, limit=LIMIT)
         watchdog.startService()
         self.addCleanup(watchdog.stopService)

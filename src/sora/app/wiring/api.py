@@ -188,7 +188,7 @@ class HttpApiServers:
         section = self._configuration.active_letsencrypt
         if server.type == CHALLENGES and section is not None and section.challenge == TLS:
             proving: Any = ValidationFactory(self._store.certificates.list_answers, self._reactor)
-            return make_listener(server, proving, self._reactor, listening=listening, lean=True)
+            return make_listener(server, proving, self._reactor, listening=listening)
         public = server.type in PUBLIC_TYPES
         answering = (
             self._make_public_handler(self._configuration, server) if public else self._make_admin_handler(server)

@@ -24,7 +24,6 @@ from sora.config.model import Configuration
 from sora.config.servers import SIGN_IN_TYPES, SINGLE_PROCESS_TYPES, ServerSection
 from sora.core import limits
 from sora.core.listening import TcpAddress
-from sora.net import lean_reactor
 from sora.net.client_connection import ClientConnectionFactory
 from sora.net.connection_limits import ConnectionLimits, TrustedProxies
 from sora.net.listeners import ServerListener, start_listeners
@@ -65,7 +64,6 @@ class ListenerGroup:
         self.started_at = time.monotonic()
         self._reactor = reactor
         self._sockets = sockets
-        self._is_lean = lean_reactor.prepare_reactor(reactor, lean=configuration.process.transport == "lean")
         self._certificates_by_server: dict[str, ServerCertificates] = {}
         self._proxies_by_server: dict[str, TrustedProxies] = {}
         self.hostname = find_hostname(configuration)
@@ -224,7 +222,6 @@ class ListenerGroup:
             tls=self._find_certificates(server) if server.tls else None,
             drain=drain,
             listening=self._sockets[server.name] if self._sockets is not None else None,
-            lean=self._is_lean,
             proxies=self._find_trusted_proxies(server),
         )
 

@@ -291,8 +291,7 @@ class MailListeners(ProxyListeners):
             hidden_capabilities=find_hidden_capabilities(server.disabled_caps, server.enabled_caps)
             | self._find_pointless_capabilities(),
             capability_filters=[CapabilityFilter.compile(client_filter) for client_filter in filters],
-            reads_client_hello=self._is_lean
-            and any(client_filter.ja4_fingerprint is not None for client_filter in filters),
+            reads_client_hello=any(client_filter.ja4_fingerprint is not None for client_filter in filters),
             greeting=f"{name} ready",
             identity=(("name", "sora"), ("version", __version__)),
         )
@@ -317,15 +316,6 @@ class MailListeners(ProxyListeners):
                 event="capability-unknown",
                 name=server.name,
                 cap=name.decode(),
-            )
-        if (
-            any(capability_filter.ja4 is not None for capability_filter in services.capability_filters)
-            and not services.reads_client_hello
-        ):
-            self.log.warn(
-                "servers.{name}: filters by ja4_fingerprint need lean transports",
-                event="filters-need-lean",
-                name=server.name,
             )
 
     def _make_lmtp_services(self, server: ServerSection) -> LmtpServices:

@@ -25,7 +25,7 @@ _COMMON_CAPABILITIES: Final = (b"IMAP4rev1", b"IMAP4rev2", b"LITERAL+", b"ID", b
 """The capabilities in every state."""
 _SIGN_IN_CAPABILITIES: Final = (*_COMMON_CAPABILITIES, b"SASL-IR")
 
-MECHANISMS: Final = ("PLAIN", "LOGIN", "OAUTHBEARER", "XOAUTH2", "SCRAM-SHA-256", "SCRAM-SHA-256-PLUS")
+MECHANISMS: Final = ("PLAIN", "LOGIN", "OAUTHBEARER", "XOAUTH2", "SCRAM-SHA-256")
 """All SASL mechanisms that may be advertised."""
 CAPABILITIES_BEFORE_LOGIN: Final = (
     *_SIGN_IN_CAPABILITIES,

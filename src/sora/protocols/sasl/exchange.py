@@ -20,17 +20,14 @@ PASSWORD_MECHANISMS: Final[MechanismTable] = {"PLAIN": PlainMechanism, "LOGIN": 
 """Mechanisms that need a password."""
 TOKEN_MECHANISMS: Final[MechanismTable] = {"OAUTHBEARER": OAuthBearerMechanism, "XOAUTH2": XOAuth2Mechanism}
 """Mechanisms that need a token."""
-CHANNEL_BOUND: Final = "SCRAM-SHA-256-PLUS"
-"""SCRAM with a proof that is valid only on this connection."""
-PROOF_MECHANISMS: Final[MechanismTable] = {"SCRAM-SHA-256": ScramMechanism, CHANNEL_BOUND: ScramMechanism}
+PROOF_MECHANISMS: Final[MechanismTable] = {"SCRAM-SHA-256": ScramMechanism}
 """Mechanisms that need stored SCRAM keys instead of the password."""
 
 
 @cache
-def list_offered(*, tokens: bool, proofs: bool, bound: bool) -> MechanismTable:
-    """Return the mechanisms to offer, given whether tokens, SCRAM and channel binding are possible."""
-    mechanisms = PASSWORD_MECHANISMS | (TOKEN_MECHANISMS if tokens else {}) | (PROOF_MECHANISMS if proofs else {})
-    return {name: kind for name, kind in mechanisms.items() if name != CHANNEL_BOUND or bound}
+def list_offered(*, tokens: bool, proofs: bool) -> MechanismTable:
+    """Return the mechanisms to offer, given whether tokens and SCRAM are possible."""
+    return PASSWORD_MECHANISMS | (TOKEN_MECHANISMS if tokens else {}) | (PROOF_MECHANISMS if proofs else {})
 
 
 def decode(line: bytes, *, initial: bool = False, line_max: int = LINE_MAX) -> bytes:

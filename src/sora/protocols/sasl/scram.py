@@ -1,4 +1,4 @@
-"""SCRAM-SHA-256 and SCRAM-SHA-256-PLUS: proof of a password without sending it (RFC 5802, RFC 7677)."""
+"""SCRAM-SHA-256: proof of a password without sending it (RFC 5802, RFC 7677)."""
 
 import base64
 import binascii
@@ -8,7 +8,6 @@ import re
 import secrets
 import stringprep
 import unicodedata
-from collections.abc import Mapping
 from typing import Final
 
 import attrs
@@ -103,13 +102,9 @@ def _compute_hmac(key: bytes, data: bytes) -> bytes:
 class ScramMechanism:
     """The server's side. After a `SaslLookup`, `provide_keys` continues the exchange."""
 
-    def __init__(self, bindings: Mapping[str, bytes] | None = None, *, plus: bool = False) -> None:
-        """`bindings` are the channel binding data by name; `plus`: the client must use one of them."""
-        self._bindings = dict(bindings or {})
-        self._needs_binding = plus
+    def __init__(self) -> None:
         self._nonce = b""
         self._header = b""
-        self._binding_data = b""
         self._client_first = b""
         self._server_first = b""
         self._names = ("", "")
@@ -125,7 +120,8 @@ class ScramMechanism:
         head = _GS2_HEADER.match(message)
         if head is None:
             raise SaslError("the first SCRAM message is malformed")
-        self._check_binding(bound=head[3], says_unbound=head[2] is not None)
+        if head[3] is not None:
+            raise SaslError("channel binding is not offered")
         bare = _CLIENT_FIRST.match(message, head.end())
         if bare is None or message[head.end() : head.end() + 2] == b"m=" or len(bare[2]) > NONCE_MAX:
             raise SaslError("the first SCRAM message is malformed")
@@ -135,20 +131,6 @@ class ScramMechanism:
             raise SaslError("the user name is empty")
         self._nonce = bare[2] + secrets.token_urlsafe(24).encode()
         return SaslLookup(self._names[1])
-
-    def _check_binding(self, *, bound: bytes | None, says_unbound: bool) -> None:
-        """Refuse an unknown channel binding, and a client that did not see our offer, which points to an attack."""
-        if bound is not None:
-            data = self._bindings.get(bound.decode())
-            if data is None or not self._needs_binding:
-                raise SaslError("this channel binding is not offered")
-            self._binding_data = data
-        elif self._needs_binding:
-            raise SaslError("SCRAM-SHA-256-PLUS needs a channel binding")
-        elif says_unbound and self._bindings:
-            raise SaslError(
-                "the client says that the server lacks channel binding, but it is offered: use SCRAM-SHA-256-PLUS"
-            )
 
     def provide_keys(self, keys: ScramKeys) -> SaslChallenge:
         """Continue with the keys of the name; for an unknown name, with invented ones."""
@@ -164,7 +146,7 @@ class ScramMechanism:
             binding, proof = base64.b64decode(match[2], validate=True), base64.b64decode(match[4], validate=True)
         except binascii.Error:
             raise SaslError("the final SCRAM message is malformed") from None
-        if binding != self._header + self._binding_data:
+        if binding != self._header:
             raise SaslError("the channel binding does not match")
         if not hmac.compare_digest(match[3], self._nonce) or len(proof) != 32:
             raise SaslError("the final SCRAM message has a wrong nonce, or a proof of the wrong length")

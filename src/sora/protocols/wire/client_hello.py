@@ -34,8 +34,6 @@ class ClientHello:
     signatures: tuple[int, ...]
     alpn: bytes
     """The first protocol offered; empty if none is."""
-    server_name: str = ""
-    """The requested host name (SNI, RFC 6066 3); empty without one."""
 
     @property
     def ja4(self) -> str:
@@ -129,7 +127,7 @@ def _parse_message(octets: _OctetReader) -> ClientHello:
     octets.read_vector(1)
     extension_numbers: list[int] = []
     signatures: tuple[int, ...] = ()
-    alpn = server_name = b""
+    alpn = b""
     extensions = _OctetReader(octets.read_vector(2) if octets.octets_left else b"")
     while extensions.octets_left:
         number = extensions.read_number(2)
@@ -143,11 +141,7 @@ def _parse_message(octets: _OctetReader) -> ClientHello:
             signatures = _parse_numbers(content.read_vector(2))
         elif number == _ALPN:
             alpn = _OctetReader(content.read_vector(2)).read_vector(1)
-        elif number == _SERVER_NAME and content.octets_left:
-            names = _OctetReader(content.read_vector(2))
-            # The list has a single name, and host names are the only defined type.
-            server_name = names.read_vector(2) if names.read_number(1) == 0 else b""
-    return ClientHello(version, ciphers, tuple(extension_numbers), signatures, alpn, server_name.decode("latin-1"))
+    return ClientHello(version, ciphers, tuple(extension_numbers), signatures, alpn)
 
 
 def _parse_numbers(data: bytes) -> tuple[int, ...]:

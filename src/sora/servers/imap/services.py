@@ -104,7 +104,7 @@ class ImapServices:
     capability_filters: Sequence[CapabilityFilter] = ()
     """Filters that hide capabilities from certain clients."""
     reads_client_hello: bool = False
-    """Whether a filter needs the ClientHello and the transport can provide it before the handshake."""
+    """Whether a filter needs the ClientHello."""
     wake_uploader: Callable[[], None] = lambda: None
     append_limit: int = limits.MESSAGE_MAX
     memory: MessageMemory = attrs.field(factory=MessageMemory)

@@ -73,7 +73,7 @@ class DovecotAuthProtocol(QuestionProtocol[Event]):
         return b""
 
     async def greet(self) -> None:
-        names = self._gate.list_mechanisms(bindable=False)
+        names = self._gate.list_mechanisms()
         self.send(
             format_greeting(
                 names, server=os.getpid(), connection=next(_CONNECTION_NUMBERS), cookie=secrets.token_hex(16)
@@ -128,7 +128,7 @@ class DovecotAuthProtocol(QuestionProtocol[Event]):
         # An invalid address must not count as this host or a trusted network.
         peer = self.peer if request.peer is None else str(parse_ip(request.peer) or "unknown")
         server_log.peer.set(peer)
-        kind = self._gate.list_mechanisms(bindable=False).get(request.mechanism)
+        kind = self._gate.list_mechanisms().get(request.mechanism)
         if kind is None:
             self.send(format_refused(request.id, "this authentication mechanism is not supported"))
             return
@@ -146,7 +146,6 @@ class DovecotAuthProtocol(QuestionProtocol[Event]):
             peer=peer,
             hop=peer,
             secure=request.secured,
-            find_bindings=dict,
         )
         try:
             self._gate.refuse_cleartext(peer, secure=request.secured)

@@ -57,11 +57,11 @@ class QuestionProtocol(ClientConnection[E]):
         super().dataReceived(data)
 
     def readConnectionLost(self) -> None:
-        """Close after the last answer; stock transports call this when the peer has closed its side."""
+        """Close after the last answer; the transport calls this when the peer has closed its side."""
         self.close()
 
     def writeConnectionLost(self) -> None:
-        """Do nothing; stock transports call this when the peer reads no more answers."""
+        """Do nothing; `IHalfCloseableProtocol` requires this method."""
 
 
 _LOOKUPS: Final[dict[str, Callable[[AddressDirectory, str], Awaitable[str | None]]]] = {

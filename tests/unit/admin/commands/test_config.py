@@ -91,10 +91,6 @@ class ConfigTests(CliTestCase):
         lines = self.check("[auth]\nbcrypt_cost = 9\n[tlss]\n")
         self.assertEqual([line.split(": ")[1] for line in lines], [f"{self.config}:2", f"{self.config}:3"])
 
-    def test_config_check_reports_that_a_ja4_filter_cannot_be_used_with_the_stock_transport(self) -> None:
-        line = self.check('[process]\ntransport = "stock"\n[[server.client_filters]]\nja4_fingerprint = "^t13"\n')[0]
-        self.assertRegex(line, r"error: servers.imaps?.client_filters: .* cannot be used with")
-
     def test_config_check_requires_no_certificate_file_if_letsencrypt_is_used(self) -> None:
         text = '[tls]\nprovider = "letsencrypt"\n[tls.letsencrypt]\ndomains = ["mail.example.org"]\n{}'
         self.config.write_text(text.format('[servers.imaps]\ntype = "imap"\naddr = ":993"\ntls = true\n'))
