@@ -204,7 +204,24 @@ def print_lines(rows: Iterable[T], format_line: Callable[[T], str], *, as_json: 
             print_text(format_line(row))
 
 
-class TerminalProgress:
+class StatusLine:
+    """The last line of the terminal, which each text replaces."""
+
+    _has_text = False
+
+    def write_line(self, text: str) -> None:
+        """Show a text in place of the former one."""
+        self._has_text = True
+        click.echo(f"\r{text}\x1b[K", err=True, nl=False)
+
+    def clear_line(self) -> None:
+        """Remove the text, so that other output can follow."""
+        if self._has_text:
+            self.write_line("")
+            self._has_text = False
+
+
+class TerminalProgress(StatusLine):
     """Shows the progress of an operation in the last line of a terminal. Other outputs get nothing."""
 
     def __init__(self, what: str, total: int | None = None) -> None:
@@ -212,7 +229,6 @@ class TerminalProgress:
         self._total = total
         self._shown = sys.stderr.isatty()
         self._next = 0.0
-        self._wrote = False
 
     def __enter__(self) -> "TerminalProgress":
         return self
@@ -226,8 +242,7 @@ class TerminalProgress:
         if not self._shown or time.monotonic() < self._next:
             return
         self._next = time.monotonic() + PROGRESS_INTERVAL
-        self._wrote = True
-        click.echo(f"\r{self._format_line(done)}\x1b[K", err=True, nl=False)
+        self.write_line(self._format_line(done))
 
     def show_step(self, what: str, done: int) -> None:
         """Show how much is done of one of several steps."""
@@ -240,12 +255,6 @@ class TerminalProgress:
         part = min(done / self._total, 1.0)
         bar = ("#" * round(part * 30)).ljust(30, "-")
         return f"{self._what}: [{bar}] {done} of {self._total}"
-
-    def clear_line(self) -> None:
-        """Remove the progress from the terminal."""
-        if self._wrote:
-            self._wrote = False
-            click.echo("\r\x1b[K", err=True, nl=False)
 
 
 def make_message_option() -> click.Option:

@@ -1,12 +1,13 @@
 """Verifies the answers of passkeys (WebAuthn). The library is slow to import, so call the verifiers in a thread."""
 
 import json
-from base64 import urlsafe_b64encode
 from collections.abc import Mapping
 from typing import Any, Final
 from urllib.parse import urlsplit
 
 import attrs
+
+from sora.core.encoding import encode_base64url
 
 ALGORITHMS: Final = (-8, -7, -257)
 """EdDSA, ES256 and RS256, by their numbers in COSE."""
@@ -34,11 +35,6 @@ class StoredPasskey:
     def format(self) -> str:
         """Return the text to store."""
         return json.dumps(attrs.asdict(self))
-
-
-def encode_base64url(octets: bytes) -> str:
-    """Return octets as WebAuthn and PKCE write them."""
-    return urlsafe_b64encode(octets).rstrip(b"=").decode()
 
 
 def find_host(origin: str) -> str:

@@ -17,9 +17,9 @@ from urllib.parse import urlencode, urlsplit
 import attrs
 
 from sora.auth.issuer_keys import DocumentFetcher, IssuerKeys, make_discovery_url
-from sora.auth.passkeys import encode_base64url
 from sora.auth.tokens import ClaimRefused, RequiredClaims, SignedTokenVerifier, TokenIdentity, TokenRefused
 from sora.config.oauth import ALGORITHMS, SingleSignOnSection
+from sora.core.encoding import encode_base64url
 from sora.core.errors import Busy, Corrupt, IssuerUnavailable
 from sora.storage.interfaces.single_sign_on import LinkPurpose
 from sora.storage.seal import KeyRing, SealingKeyMissing, open_sealed_object, seal_object

@@ -5,6 +5,8 @@ import binascii
 from collections.abc import Iterable
 from typing import Final
 
+from sora.core.encoding import encode_base64url
+
 _BITS_MAX: Final = 64
 
 
@@ -16,7 +18,7 @@ def encode_numbers(numbers: Iterable[int]) -> str:
             octets.append(number & 127 | 128)
             number >>= 7
         octets.append(number)
-    return base64.urlsafe_b64encode(octets).decode("ascii").rstrip("=")
+    return encode_base64url(octets)
 
 
 def decode_numbers(text: str) -> list[int] | None:

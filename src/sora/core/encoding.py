@@ -1,6 +1,7 @@
-"""Decodes text files in UTF-8, with or without a byte order mark; other encodings are refused."""
+"""Decodes text files in UTF-8, with or without a byte order mark, and writes base64url."""
 
 import codecs
+from base64 import urlsafe_b64encode
 from typing import Final
 
 _SIXTEEN: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
@@ -24,3 +25,8 @@ def decode_file_text(content: bytes) -> str:
         line = text.count("\n", 0, text.index("\0")) + 1
         raise ValueError(f"line {line} has a NUL byte, so the file may be UTF-16 or binary; save the file as UTF-8")
     return text.replace("\r\n", "\n").replace("\r", "\n")
+
+
+def encode_base64url(octets: bytes | bytearray) -> str:
+    """Return base64url without padding (RFC 7515 2)."""
+    return urlsafe_b64encode(octets).rstrip(b"=").decode()

@@ -11,7 +11,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from sora.admin.command_audit import get_command_record
 from sora.admin.invocation import REFUSED, Invocation
-from sora.admin.terminal import format_octets, print_json, print_text
+from sora.admin.terminal import StatusLine, format_octets, print_json, print_text
 from sora.aio import Reactor
 from sora.app.command_storage import CommandStorage
 from sora.config.host_resources import count_usable_processors
@@ -33,7 +33,7 @@ def _format_duration(seconds: float) -> str:
     return f"{hours}:{minutes:02}:{rest:02}" if hours else f"{minutes}:{rest:02}"
 
 
-class RunProgress:
+class RunProgress(StatusLine):
     """Shows the progress, the rate and the remaining time of a run on standard error."""
 
     def __init__(self, clock: IReactorTime, *, shown: bool | None = None, in_octets: bool = False) -> None:
@@ -67,12 +67,10 @@ class RunProgress:
         else:
             text = f"{self._done:,} of {self._total:,} messages, {rate:,.0f} a second"
         text += f", {_format_duration(seconds_left)} left"
-        click.echo(f"\r\x1b[K{text}" if self._is_terminal else text, err=True, nl=not self._is_terminal)
-
-    def clear_line(self) -> None:
-        """Clear the progress line, so that other output can follow."""
-        if self.shown and self._is_terminal and self._printed_at > self._began:
-            click.echo("\r\x1b[K", err=True, nl=False)
+        if self._is_terminal:
+            self.write_line(text)
+        else:
+            click.echo(text, err=True)
 
 
 def print_report(report: AccountReport, *, as_json: bool, dry_run: bool = False) -> None:

@@ -1,7 +1,7 @@
 """Web Push: encrypted messages (RFC 8291), the sender's signature (RFC 8292), and the permitted push services."""
 
 import os
-from base64 import urlsafe_b64decode, urlsafe_b64encode
+from base64 import urlsafe_b64decode
 from hmac import digest
 from typing import Final
 from urllib.parse import urlsplit
@@ -12,6 +12,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
+from sora.core.encoding import encode_base64url
+
 PAYLOAD_MAX: Final = 3_993
 """Octets of a message; push services need not take more of an encrypted one (RFC 8291 4)."""
 SIGNATURE_LIFETIME: Final = 12 * 3_600
@@ -21,11 +23,6 @@ HTTPS: Final = 443
 _RECORD_SIZE: Final = 4_096
 _SALT_SIZE: Final = 16
 _P256_ORDER: Final = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
-
-
-def encode_base64url(data: bytes) -> str:
-    """Return octets in base64url without padding."""
-    return urlsafe_b64encode(data).rstrip(b"=").decode()
 
 
 def decode_base64url(text: str) -> bytes:

@@ -11,7 +11,7 @@ from typing import Any, Final
 import jwt
 from twisted.logger import Logger
 
-from sora.auth.passkeys import ALGORITHMS, StoredPasskey, encode_base64url, find_host
+from sora.auth.passkeys import ALGORITHMS, StoredPasskey, find_host
 from sora.auth.second_factors import (
     FactorChallenge,
     FactorRefused,
@@ -20,6 +20,7 @@ from sora.auth.second_factors import (
     generate_totp_secret,
 )
 from sora.auth.sessions import ALGORITHM, REQUEST_SESSION, TokenHolder, TokenSessions
+from sora.core.encoding import encode_base64url
 from sora.core.errors import AuthenticationFailed, Impossible, NoSuchCredential
 from sora.core.ids import AccountId
 from sora.rest.problem import RequestProblem

@@ -5,11 +5,11 @@ import unittest
 import jwt
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from sora.core.encoding import encode_base64url
 from sora.protocols.jmap.web_push import (
     ApplicationServerKey,
     PushDestinations,
     decode_base64url,
-    encode_base64url,
     encrypt_message,
     read_client_key,
 )

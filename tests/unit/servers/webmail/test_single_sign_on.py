@@ -6,12 +6,12 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import parse_qsl, urlsplit
 
-from sora.auth.passkeys import encode_base64url
 from sora.auth.sessions import PROVIDER_AGE_MAX
 from sora.auth.single_sign_on import SingleSignOn
 from sora.auth.throttle import ThrottleRules
 from sora.config.oauth import SingleSignOnSection
 from sora.config.secret import Secret
+from sora.core.encoding import encode_base64url
 from sora.servers.http.page_requests import PageCookie
 from sora.storage.interfaces.accounts import AccountStatus
 from tests.unit.auth.issuer import AUDIENCE, ISSUER, Issuer

@@ -1,1 +1,0 @@
-"""The name of `self_service` in the manual of sora 1.1."""
