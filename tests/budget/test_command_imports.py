@@ -94,3 +94,13 @@ class CommandImportTests(unittest.SynchronousTestCase):
     def test_workers_share_the_modules_of_their_services_with_the_fork_server(self) -> None:
         shared = list_imported(CHILD_MODULE, *list_child_modules(parse_configuration(""), None))
         self.assertLessEqual({"sora.app.wiring.server_services", "sora.app.processes.parsing_pool"}, shared)
+
+    @long_test
+    def test_only_a_process_that_builds_an_index_imports_numpy(self) -> None:
+        modules = (
+            "sora.app.wiring.servers",
+            "sora.app.wiring.background",
+            "sora.jobs.text_index",
+            "sora.storage.word_index",
+        )
+        self.assertNotIn("numpy", list_imported(*modules))

@@ -9,7 +9,8 @@ from sora.core.events import DescriptionsChanged, FeedEvent, MailboxChanged, Mai
 from sora.core.flags import FLAGGED, FlagChangeMode
 from sora.core.ids import BodyId, MailboxId, ThreadId, Uid
 from sora.core.ordering import SortKey
-from sora.core.signatures import build_segment, find_needle_places
+from sora.core.signature_tables import build_segment
+from sora.core.signatures import find_needle_places
 from sora.mime.description import VERSION, BodyDescription
 from sora.storage.interfaces.descriptions import DescribingTurn
 from sora.storage.interfaces.model import FetchWant, NewMailbox

@@ -11,7 +11,7 @@ from sora.core.criteria import SearchCriteria
 from sora.core.flags import DELETED, FLAGGED, FlagChangeMode
 from sora.core.ids import MailboxId, Uid
 from sora.core.mailbox.view import ExpungePolicy, SessionView
-from sora.core.signatures import build_segment
+from sora.core.signature_tables import build_segment
 from sora.core.text import fold_text
 from sora.core.uidset import UidSet
 from sora.jobs.text_index import TextIndexer

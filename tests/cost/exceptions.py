@@ -11,7 +11,7 @@ LIMITED_INPUTS: Final = {
     "sora.protocols.sasl.passwords.": "the hash determines the cost, and few threads compute hashes",
     "sora.protocols.sasl.crypts.": "the hash determines the cost, and few threads compute hashes",
     "sora.protocols.sasl.scram.": "the hash determines the cost, and few threads compute hashes",
-    "sora.core.signatures.build_segment": "a segment has at most 512 messages (TEXT_SEGMENT)",
+    "sora.core.signature_tables.build_segment": "a segment has at most 512 messages (TEXT_SEGMENT)",
     "sora.servers.imap.search.find_source_mailboxes": "a mailbox name has at most 32 levels (MAILBOX_DEPTH_MAX)",
     "sora.mail.mailbox.mailbox_matching.MailboxMatcher.": "a mailbox name has at most 32 levels (MAILBOX_DEPTH_MAX)",
     "sora.servers.imap.notify_changes.": "one NOTIFY has at most 32 groups (IMAP_NOTIFY_GROUPS_MAX)",

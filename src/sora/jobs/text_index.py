@@ -10,7 +10,6 @@ from twisted.internet.interfaces import IReactorTime
 from sora.core import limits
 from sora.core.card_text import has_cards
 from sora.core.ids import MailboxId
-from sora.core.signatures import build_segment
 from sora.core.text import fold_for_reader, remove_unread
 from sora.jobs.changed_mailboxes import ChangedMailboxes
 from sora.jobs.worker import BackgroundWorker
@@ -29,6 +28,8 @@ _TIDY_INTERVAL: Final = 3_600.0
 
 def build_folded_segment(joined: bytes, sizes: Sequence[int | None]) -> bytes:
     """Return the bits of a segment as `build_segment` does, for the words of both foldings."""
+    from sora.core.signature_tables import build_segment
+
     texts: list[bytes | None] = []
     end = 0
     for size in sizes:

@@ -140,6 +140,8 @@ class _IndexContent:
 
 def build_word_index(frames: bytes, packs: Sequence[PackToIndex]) -> bytes:
     """Return the index of packs whose `frames` follow each other. Raises `TooCostly` if they need too many slots."""
+    from sora.core.signature_tables import build_segment
+
     stream = BytesIO(frames)
     content = _IndexContent()
     for pack in packs:
@@ -150,7 +152,7 @@ def build_word_index(frames: bytes, packs: Sequence[PackToIndex]) -> bytes:
     starts = array("I", accumulate(map(len, by_word), initial=0))
     blocks = list(pairwise(_divide_words(words)))
     texts = ["\n".join(["", *words[first:end], ""]).encode() for first, end in blocks]
-    bits = signatures.build_segment(b"".join(texts), list(map(len, texts))) if texts else b""
+    bits = build_segment(b"".join(texts), list(map(len, texts))) if texts else b""
     all_positions = array("I", b"".join(by_word))
 
     compressor = zstandard.ZstdCompressor(level=1, write_checksum=True)

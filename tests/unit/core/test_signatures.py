@@ -5,7 +5,8 @@ import random
 from twisted.trial import unittest
 
 from sora.core import limits
-from sora.core.signatures import build_segment, count_row_octets, find_needle_places, intersect_rows
+from sora.core.signature_tables import build_segment
+from sora.core.signatures import count_row_octets, find_needle_places, intersect_rows
 from sora.core.text import fold_text
 
 LETTERS = "abcdeé日本語東京ß \n"

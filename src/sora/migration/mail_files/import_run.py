@@ -5,6 +5,7 @@ import json
 import os
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 import attrs
@@ -165,7 +166,8 @@ class _FilesImport:
 
     async def _find_missing(self, file_messages: "list[FileMessage]") -> "list[_MessageToImport]":
         """Return each message with every one of its mailboxes that does not have it yet. A dry run only counts."""
-        examined = await self._run_blocking(examine_all, [file_message.content.raw for file_message in file_messages])
+        examine = partial(examine_all, with_texts=not self._run.storage.store.packs_texts)
+        examined = await self._run_blocking(examine, [file_message.content.raw for file_message in file_messages])
         missing = []
         for file_message, described in zip(file_messages, examined, strict=True):
             message = ForeignMessage(

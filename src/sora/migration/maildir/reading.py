@@ -212,7 +212,7 @@ def convert_to_crlf(data: bytes) -> bytes:
 
 
 def load_messages(
-    maildir: str, path: str, files: Sequence[MaildirFile], size_max: int
+    maildir: str, path: str, files: Sequence[MaildirFile], size_max: int, *, with_texts: bool = False
 ) -> list[LoadedMessage | UnreadableMessage]:
     """Read and parse messages of a mailbox. If they have too many octets together, only the first ones are returned."""
     messages: list[LoadedMessage | UnreadableMessage] = []
@@ -220,7 +220,7 @@ def load_messages(
     try:
         with open_folder(maildir) as root, open_folder_at(root, path) as folder:
             for file in files:
-                messages.append(_load_message(folder, file, size_max))
+                messages.append(_load_message(folder, file, size_max, with_texts=with_texts))
                 octets += len(messages[-1].examined.raw) if isinstance(messages[-1], LoadedMessage) else 0
                 if octets > _LOADED_OCTETS_MAX:
                     break
@@ -229,7 +229,9 @@ def load_messages(
     return messages
 
 
-def _load_message(folder: int, file: MaildirFile, size_max: int) -> LoadedMessage | UnreadableMessage:
+def _load_message(
+    folder: int, file: MaildirFile, size_max: int, *, with_texts: bool
+) -> LoadedMessage | UnreadableMessage:
     current_file: MaildirFile | None = file
     for _ in range(10):
         if current_file is None:
@@ -242,7 +244,8 @@ def _load_message(folder: int, file: MaildirFile, size_max: int) -> LoadedMessag
             raw = convert_to_crlf(unpack_message(data, size_max))
             if len(raw) > size_max:
                 return UnreadableMessage(current_file, f"it has {len(raw)} octets, and {size_max} is the limit")
-            return LoadedMessage(current_file, describe_body(raw), datetime.fromtimestamp(int(facts.st_mtime), UTC))
+            examined = describe_body(raw, with_texts=with_texts)
+            return LoadedMessage(current_file, examined, datetime.fromtimestamp(int(facts.st_mtime), UTC))
         except FileNotFoundError:
             current_file = _find_renamed(folder, current_file)
         except PathUnreadable as error:
