@@ -9,7 +9,6 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from sora import aio
-from sora.storage.postgres.connection.binary import BinaryConnection
 from sora.storage.postgres.connection.database_client import DatabaseClient
 from tests.faults.database_fault_case import DatabaseFaultCase
 from tests.faults.standby import PRIMARY_SETTINGS
@@ -86,14 +85,6 @@ class StandbyAwayTests(DatabaseFaultCase):
         self.require_no_standby()
         self.assertEqual(await self.deliver(message("once")), 250)
         self.assertEqual(await self.read_uids(), [1])
-
-    # Covers D5 of docs/develop/test-cases.md.
-    @long_test
-    async def test_delivery_gets_451_while_the_standby_is_down_even_if_libpq_is_missing(self) -> None:
-        self.patch(BinaryConnection, "library", None)
-        await self.start_server()
-        await self.require_missing_standby()
-        self.assertEqual(await self.run_with_cancelled_wait(self.deliver(message("as text"))), 451)
 
     # Covers D5 of docs/develop/test-cases.md.
     @long_test

@@ -14,7 +14,6 @@ from sora import aio
 from sora.core.events import AccountChanged, FeedEvent
 from sora.core.flags import SEEN, FlagChangeMode
 from sora.storage.interfaces.model import Actor, FlagChange, NewMailbox
-from sora.storage.postgres.connection.binary import BinaryConnection
 from sora.storage.postgres.connection.change_page import ChangePage
 from sora.storage.postgres.schema.migrate import migrate_database
 from sora.storage.postgres.store import PostgresStore
@@ -97,14 +96,6 @@ class QueuedNoticeTests(unittest.TestCase):
         for mailbox in self.boxes:
             await self.wait_for_notice(mailbox)
         await poll_until(lambda: AccountChanged(self.account) in self.heard)
-
-    @long_test
-    async def test_change_notifications_are_sent_without_queueing_if_libpq_is_missing(self) -> None:
-        self.patch(BinaryConnection, "library", None)
-        store = await self.open_node()
-        await store.messages.insert([new_message(self.boxes[0])])
-        self.assertEqual(self.list_queued(), [])
-        await self.wait_for_notice(self.boxes[0])
 
     @long_test
     async def test_node_sends_queued_change_notifications_on_behalf_of_a_dead_process(self) -> None:

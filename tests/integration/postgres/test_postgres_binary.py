@@ -1,13 +1,12 @@
 """Statements whose parameters travel in binary: the same rows and errors as by text, and connections that die."""
 
 import psycopg2
-from twisted.internet.defer import CancelledError, Deferred, gatherResults
+from twisted.internet.defer import CancelledError, gatherResults
 
 from sora.aio import start
 from sora.core.errors import CommitUnknown
 from sora.storage.postgres.connection.adapter import Rows
 from sora.storage.postgres.connection.binary import (
-    BinaryConnection,
     BinaryStatement,
     OctetStatement,
     make_octet_array,
@@ -35,11 +34,6 @@ class BinaryTests(DatabaseTests):
     """One pool of one connection, so that what is prepared stays prepared."""
 
     pool_max = 1
-
-    def setUp(self) -> "Deferred[None]":
-        if BinaryConnection.library is None:
-            self.skipTest("psycopg2 does not show its libpq here")
-        return super().setUp()
 
     async def fetch_as_text_and_binary(self, statement: BinaryStatement, **parameters: object) -> list[Rows]:
         """Run a statement twice and return both results: first with text parameters, then with binary ones."""
@@ -127,10 +121,3 @@ class BinaryTests(DatabaseTests):
         await self.fetch_as_text_and_binary(DIVIDE, number="1")
         rows = await gatherResults([start(self.store.database.fetch(DIVIDE, {"number": n})) for n in ("1", "-1", "2")])
         self.assertEqual(rows, [[("1",)], [("-1",)], [("0",)]])
-
-    async def test_sql_parameters_are_sent_as_text_if_libpq_cannot_be_loaded(self) -> None:
-        self.patch(BinaryConnection, "library", None)
-        sent = {"octets": make_octet_array([b"\0'\\"]), "texts": make_text_array(["'\\"])}
-        first, second = await self.fetch_as_text_and_binary(ECHO, **sent)
-        self.assertEqual(first, second)
-        self.assertEqual(first[0][1:3], ("00275c", "'\\"))
