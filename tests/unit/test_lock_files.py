@@ -15,7 +15,8 @@ LOCKED = re.compile(r"(?m)^([\w.-]+)==(\S+)[^\n]*\n +--hash=sha256:")
 class LockFileTests(unittest.SynchronousTestCase):
     def test_every_dependency_is_pinned_to_an_allowed_version_with_hashes(self) -> None:
         text = "".join((ROOT / "requirements" / name).read_text() for name in ("run.txt", "txpostgres.txt"))
-        versions = dict(LOCKED.findall(text))
+        pins = LOCKED.findall(text)
         for requirement in map(Requirement, list_requirements()):
-            version = versions.get(canonicalize_name(requirement.name))
-            self.assertTrue(version and version in requirement.specifier, f"{requirement}: run `make lock`")
+            # A package has several pins if versions of Python need different ones.
+            versions = [version for name, version in pins if name == canonicalize_name(requirement.name)]
+            self.assertTrue(list(requirement.specifier.filter(versions)), f"{requirement}: run `make lock`")

@@ -70,7 +70,7 @@ class RunProgress(StatusLine):
         if self._is_terminal:
             self.write_line(text)
         else:
-            click.echo(text, err=True)
+            print_text(text, err=True)
 
 
 def print_report(report: AccountReport, *, as_json: bool, dry_run: bool = False) -> None:
