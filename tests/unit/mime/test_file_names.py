@@ -4,8 +4,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from sora.core.criteria import SearchField
 from sora.core.text import fold_text
-from sora.mime.describe import make_description
 from sora.mime.parse import parse_message
+from sora.mime.search_texts import make_search_texts
 from sora.mime.shown_message import find_file_name, show_message
 from sora.mime.whole_text import decode_whole_text
 from sora.protocols.jmap.body_parts import build_tree
@@ -32,7 +32,7 @@ class FileNameTests(SynchronousTestCase):
                 raw = make_message(charset, field % name.encode(charset) + b"\r\n\r\nwords")
                 self.assertEqual(show_message(raw).parts[1].name, name)
                 self.assertEqual([part.name for part in build_tree(parse_message(raw)).children or ()], ["", name])
-                for texts in (make_description(raw), decode_whole_text(raw)):
+                for texts in (make_search_texts(raw), decode_whole_text(raw)):
                     self.assertEqual(texts.fields[SearchField.FILE_NAMES.value], fold_text(name))
                     self.assertIn(fold_text(name), texts.header_text)
 
@@ -42,7 +42,7 @@ class FileNameTests(SynchronousTestCase):
         raw = make_message("gb2312", b"Content-Type: message/rfc822\r\n\r\n" + inner)
         parsed = parse_message(raw)
         self.assertEqual(find_file_name(parsed, parsed.parts[-1]), name)
-        self.assertIn(fold_text(name), make_description(raw).header_text)
+        self.assertIn(fold_text(name), make_search_texts(raw).header_text)
 
     def test_name_in_utf_8_or_with_a_charset_of_its_own_ignores_that_of_the_text(self) -> None:
         for written in (

@@ -6,7 +6,6 @@ from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any, Final
 
-import click
 from twisted.internet.interfaces import IReactorTime
 
 from sora.admin.command_audit import get_command_record
