@@ -61,21 +61,6 @@ class ExpectedMessage:
 
     number: int
     flags: frozenset[str] = frozenset()
-    former_flags: list[tuple[float, frozenset[str]]] = attrs.field(factory=list)
-    """Earlier flags, each with the time of their change."""
-
-    def set_flags(self, flags: frozenset[str], now: float) -> None:
-        """Change the flags and remember the former ones."""
-        self.former_flags = [*self.former_flags[-8:], (now, self.flags)]
-        self.flags = flags
-
-    def may_have(self, flags: frozenset[str], lost_since: float | None) -> bool:
-        """Return whether flags are right. Changes after `lost_since` may have been lost."""
-        if flags == self.flags:
-            return True
-        return lost_since is not None and any(
-            changed_at >= lost_since and flags == former for changed_at, former in self.former_flags
-        )
 
 
 @attrs.frozen
@@ -103,7 +88,7 @@ class AccountChange:
     add: bool = True
     """Whether `store` adds or removes the flags."""
 
-    def apply(self, mailboxes: Mailboxes, now: float) -> tuple[Mailboxes, list[ExpectedArrival]]:
+    def apply(self, mailboxes: Mailboxes) -> tuple[Mailboxes, list[ExpectedArrival]]:
         """Return the mailboxes after the change, and the messages that get UIDs which only the answer tells."""
         changed = {name: {uid: attrs.evolve(one) for uid, one in box.items()} for name, box in mailboxes.items()}
         messages = changed[self.mailbox]
@@ -118,7 +103,7 @@ class AccountChange:
         elif self.kind == "store":
             for uid in self.uids:
                 flags = messages[uid].flags
-                messages[uid].set_flags(flags | self.flags if self.add else flags - self.flags, now)
+                messages[uid].flags = flags | self.flags if self.add else flags - self.flags
         else:
             for uid in self.uids:
                 messages.pop(uid, None)
@@ -190,8 +175,8 @@ class ExpectedAccount:
         messages = self.mailboxes[mailbox].items()
         return [uid for uid, message in messages if message.number not in self.unacknowledged]
 
-    def list_possible_states(self, now: float) -> Iterator[tuple[Mailboxes, list[ExpectedArrival]]]:
+    def list_possible_states(self) -> Iterator[tuple[Mailboxes, list[ExpectedArrival]]]:
         """Yield the permitted states: without the pending change, and with it."""
         yield self.mailboxes, []
         if self.pending is not None:
-            yield self.pending.apply(self.mailboxes, now)
+            yield self.pending.apply(self.mailboxes)

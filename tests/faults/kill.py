@@ -25,7 +25,7 @@ from sora import aio
 from tests.faults import oracle
 from tests.faults.environment import PASSWORD, Layout, ServerEnvironment
 from tests.faults.faulty_proxy import Direction, FaultAction, ProxyFault
-from tests.faults.following_kills import SERVER_TARGETS, FollowingKill, draw_following_kills, run_following_kill
+from tests.faults.following_kills import FollowingKill, draw_following_kills, run_following_kill
 from tests.faults.kill_points import (
     ACKNOWLEDGEMENT_POINTS,
     RARE_POINTS,
@@ -42,8 +42,6 @@ from tests.support.waiting import WaitTimedOut, poll_until
 from tests.support.webhook_sink import WebhookSink
 
 USERS: Final = tuple(f"user{number}@example.org" for number in range(4))
-_FLAGS_LOSS: Final = 2.0
-"""Seconds before a kill of PostgreSQL in which changes of flags may be lost: their commits do not wait for the disk."""
 _POINT_TIMEOUT: Final = 2.5
 """Seconds after which a kill happens although its point was not reached."""
 _SERVICE_TIMEOUT: Final = 5.0
@@ -107,7 +105,6 @@ class KillRun:
         self._check_interval = check_interval
         self._orphans: list[int] = []
         """Processes that must end because their parent was killed."""
-        self._killed_at = 0.0
         self._recovery_started_at = 0.0
         self._random = random.Random(f"{seed}/run")
 
@@ -155,11 +152,8 @@ class KillRun:
             self._clear_points()
         await self.load.stop()
         await self._wait_for_recovery(plan)
-        killed_postgres = plan.target == "postgres" or any(
-            kill.target not in SERVER_TARGETS for kill in self.following_kills
-        )
         checking = aio.start(self._run_check()) if (number + 1) % self._check_interval == 0 else None
-        await self.check_accounts(self._killed_at - _FLAGS_LOSS if killed_postgres else None)
+        await self.check_accounts()
         if not await self.environment.wait_for_end(self._orphans, _ORPHANS_TIMEOUT * self.timeout_factor):
             self._add_problems([FaultProblem("orphans", "workers run without their parent")])
             await self.environment.kill_processes(self._orphans)
@@ -209,7 +203,6 @@ class KillRun:
 
     async def _kill(self, plan: KillPlan) -> None:
         """Kill the target of the plan."""
-        self._killed_at = self.reactor.seconds()
         processes = self.environment.list_processes()
         if plan.target == "postgres":
             self._postmaster = self.environment.find_postmaster()
@@ -340,18 +333,15 @@ class KillRun:
 
     # ------------------------------------------------------------ checks
 
-    async def check_accounts(self, lost_since: float | None = None) -> None:
-        """Check every account, and repeat the deliveries without an acknowledgement.
-
-        Changes of flags after `lost_since` may be lost.
-        """
+    async def check_accounts(self) -> None:
+        """Check every account, and repeat the deliveries without an acknowledgement."""
         for user in self.load.users:
-            await self._check_account(user, lost_since)
+            await self._check_account(user)
         await self.load.repeat_deliveries(_SERVICE_TIMEOUT * self.timeout_factor)
         self._add_problems(self.load.problems)
         self.load.problems = []
 
-    async def _check_account(self, user: LoadUser, lost_since: float | None, *, all_octets: bool = False) -> None:
+    async def _check_account(self, user: LoadUser, *, all_octets: bool = False) -> None:
         start = time.monotonic()
         while True:
             try:
@@ -365,11 +355,7 @@ class KillRun:
                 await aio.sleep(self.reactor, 0.1)
                 if self.plan is not None:
                     self._record_recovery(self.plan, time.monotonic() - self._recovery_started_at)
-        self._add_problems(
-            oracle.find_problems(
-                user.account, actual, self.load.writer, now=self.reactor.seconds(), lost_since=lost_since
-            )
-        )
+        self._add_problems(oracle.find_problems(user.account, actual, self.load.writer))
         if user.session is not None and not user.session.is_closed:
             self._add_problems(await self._compare_sessions(user, user.session, reader))
         reader.close()
@@ -413,7 +399,7 @@ class KillRun:
     async def check_everything(self) -> None:
         """Compare all octets of all accounts, and run `sora-admin check`."""
         for user in self.load.users:
-            await self._check_account(user, None, all_octets=True)
+            await self._check_account(user, all_octets=True)
         await self._run_check()
         if self.receiver is not None:
             await self._check_events(self.receiver)

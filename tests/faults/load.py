@@ -251,7 +251,7 @@ class LoadGenerator:
         account.add_history(f"{answer.status} {answer.text.decode()} {b'; '.join(answer.untagged).decode()[:200]}")
         if answer.ok:
             account.pending = None
-            account.mailboxes, _ = change.apply(account.mailboxes, self.reactor.seconds())
+            account.mailboxes, _ = change.apply(account.mailboxes)
             self.counts.add_acknowledgement(change.kind)
             self.on_acknowledgement(change.kind)
         elif answer.status == "BAD":

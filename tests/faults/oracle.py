@@ -142,20 +142,15 @@ def find_problems(
     expected: ExpectedAccount,
     actual: ActualAccount,
     writer: MessageWriter,
-    *,
-    now: float,
-    lost_since: float | None = None,
 ) -> list[FaultProblem]:
     """Return what is wrong with an account. After that, the expected account is the actual one.
 
-    A change without an answer must have been made completely or not at all. Changes of flags after `lost_since` may be
-    lost: PostgreSQL was killed then, and flags are committed without a wait for the disk.
+    A change without an answer must have been made completely or not at all.
     """
     problems = _check_octets(expected, actual, writer)
     problems += _check_numbers(expected, actual)
     comparisons = [
-        _Comparison(expected, actual, mailboxes, arrivals, lost_since)
-        for mailboxes, arrivals in expected.list_possible_states(now)
+        _Comparison(expected, actual, mailboxes, arrivals) for mailboxes, arrivals in expected.list_possible_states()
     ]
     best = min(comparisons, key=lambda comparison: len(comparison.problems))
     problems += best.problems
@@ -178,11 +173,9 @@ class _Comparison:
         actual: ActualAccount,
         mailboxes: Mailboxes,
         arrivals: list[ExpectedArrival],
-        lost_since: float | None,
     ) -> None:
         self._expected = expected
         self._arrivals = Counter(arrivals)
-        self._lost_since = lost_since
         self.problems: list[FaultProblem] = []
         self.arrived: set[int] = set()
         """Delivered messages that are new in INBOX."""
@@ -202,8 +195,7 @@ class _Comparison:
         after = self.mailboxes_after[mailbox] = {}
         for message in messages:
             known = missing.pop(message.uid, None)
-            former_flags = known.former_flags if known is not None else []
-            after[message.uid] = ExpectedMessage(message.number, message.flags, former_flags)
+            after[message.uid] = ExpectedMessage(message.number, message.flags)
             if known is None:
                 self._check_new_message(mailbox, message)
             else:
@@ -214,7 +206,7 @@ class _Comparison:
     def _check_known_message(self, mailbox: str, message: ActualMessage, known: ExpectedMessage) -> None:
         if message.number != known.number:
             self._add_problem("octets", f"{mailbox} UID {message.uid}: message {message.number}, not {known.number}")
-        elif not known.may_have(message.flags, self._lost_since):
+        elif message.flags != known.flags:
             text = f"{sorted(message.flags)}, not {sorted(known.flags)}"
             self._add_problem("flags", f"{mailbox} UID {message.uid}: {text}")
 

@@ -82,10 +82,8 @@ class FullDiskTests(unittest.TestCase):
         await run_load(run, 4.0, lambda: 452 in codes)
         self.assertEqual({code // 100 for code in codes} - {0, 2, 4}, set(), codes)
         ballast.unlink()
-        began = reactor.seconds()  # type: ignore[attr-defined]
         await run.environment.wait_for_service(timeout=RECOVERY_TIMEOUT, user=USERS[0])
-        # PostgreSQL may have exited before the last changes of flags were on the disk.
-        await run.check_accounts(lost_since=began - 10)
+        await run.check_accounts()
         await run_load(run, 1.0, lambda: run.load.counts.kinds["deliver"] > before["deliver"])
         await run.check_accounts()
         await run.check_everything()

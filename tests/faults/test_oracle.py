@@ -22,7 +22,6 @@ from tests.faults.oracle import (
 
 SEEN = frozenset({"\\Seen"})
 NONE: frozenset[str] = frozenset()
-NOW = 1000.0
 
 
 class FindProblemsTests(unittest.SynchronousTestCase):
@@ -40,14 +39,14 @@ class FindProblemsTests(unittest.SynchronousTestCase):
         self.expected.record_acknowledgement(5)
         self.actual = {"INBOX": [(3, 1, SEEN), (4, 2, SEEN), (5, 5, NONE)], "Archive": [(1, 3, SEEN)], "Trash": []}
 
-    def find_kinds(self, *, lost_since: float | None = None, **numbers: int) -> list[str]:
+    def find_kinds(self, **numbers: int) -> list[str]:
         """Return the kinds of problems; `numbers` replace those that EXAMINE returns."""
         mailboxes = {
             name: [ActualMessage(uid, number, flags, self.writer.digests[number]) for uid, number, flags in messages]
             for name, messages in self.actual.items()
         }
         actual = ActualAccount(mailboxes, {name: {"UIDVALIDITY": 7, "UIDNEXT": 100} | numbers for name in MAILBOXES})
-        problems = find_problems(self.expected, actual, self.writer, now=NOW, lost_since=lost_since)
+        problems = find_problems(self.expected, actual, self.writer)
         return [problem.kind for problem in problems]
 
     def test_crash_test_reports_no_problem_if_all_acknowledged_messages_are_present(self) -> None:
@@ -97,17 +96,12 @@ class FindProblemsTests(unittest.SynchronousTestCase):
     def count_octet_problems(self, message: ActualMessage) -> int:
         """Return the number of problems with octets if INBOX has only this message."""
         actual = ActualAccount({"INBOX": [message], "Archive": [], "Trash": []})
-        problems = find_problems(self.expected, actual, self.writer, now=NOW)
+        problems = find_problems(self.expected, actual, self.writer)
         return sum(problem.kind == "octets" for problem in problems)
 
-    def test_crash_test_tolerates_losing_a_flag_change_made_just_before_the_crash(self) -> None:
-        self.expected.mailboxes["INBOX"][3].set_flags(SEEN | {"\\Flagged"}, NOW - 1)
+    def test_crash_test_detects_a_lost_flag_change(self) -> None:
+        self.expected.mailboxes["INBOX"][3].flags = SEEN | {"\\Flagged"}
         self.assertEqual(self.find_kinds(), ["flags"])
-        self.expected.mailboxes["INBOX"][3].set_flags(SEEN | {"\\Flagged"}, NOW - 1)
-        self.assertEqual(self.find_kinds(lost_since=NOW - 2), [])
-        self.setUp()
-        self.expected.mailboxes["INBOX"][3].set_flags(SEEN | {"\\Flagged"}, NOW - 3)
-        self.assertEqual(self.find_kinds(lost_since=NOW - 2), ["flags"])
 
     def set_pending(self, kind: str, **fields: object) -> None:
         """Set a change without an answer."""
