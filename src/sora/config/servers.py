@@ -194,7 +194,8 @@ class ServerSection:
     duplicate_window: float = setting(
         DURATION,
         86_400.0,
-        "The same message to the same recipient within this time counts as a retry and is stored once. 0: every "
+        "The same message to the same recipient within this time counts as a retry and is stored once, if it has a "
+        "Received, Message-ID or Date field. 0: every "
         "delivery is stored.",
         types=("lmtp",),
     )
