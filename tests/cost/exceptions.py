@@ -38,6 +38,7 @@ LIMITED_INPUTS: Final = {
 """Functions and expressions whose input is small, so that the cost may grow faster. These are beginnings of names."""
 UNSEARCHED_MODULES: Final = {
     "sora.migration.dovecot.doveadm": "runs Dovecot's programs",
+    "sora.migration.dovecot.scripts": "passes scripts to Dovecot's programs",
     "sora.host.setup.host": "passes octets to other programs",
     "sora.certificates.acme_client": "uses the package acme for connections to an authority",
     "sora.directory.ldap_driver": "passes passwords to the LDAP server",

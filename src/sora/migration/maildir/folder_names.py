@@ -60,7 +60,7 @@ def encode_mailbox(name: str, layout: FolderLayout, *, is_utf8: bool = False) ->
     levels = []
     escaped = False
     for level in name.split("/"):
-        encoded = os.fsdecode(level.encode() if is_utf8 else mailbox_name.encode(level))
+        encoded = level if is_utf8 else mailbox_name.encode(level).decode("ascii")
         escaped_level = _escape_level(encoded, layout)
         escaped = escaped or escaped_level != encoded
         levels.append(escaped_level)
