@@ -25,7 +25,7 @@ from sora.migration.dovecot.move_directions import MoveToDovecot, MoveTools
 from sora.migration.maildir.folder_names import FolderLayout
 from sora.migration.maildir.import_options import ImportOptions
 from sora.storage.disk.object_store import DirectoryObjectStore
-from sora.storage.interfaces.contacts import FIRST_BOOK, CardContent
+from sora.storage.interfaces.contacts import FIRST_BOOK, CardContent, StoredCard
 from sora.storage.interfaces.model import Actor, FlagChange, NewMailbox
 from tests.contract.mail import new_message
 from tests.integration.admin.admin_case import USER
@@ -293,6 +293,54 @@ class RoundTripTests(MaildirCase):
         await self.store.contacts.remove_book_cards(self.account, FIRST_BOOK)
         await self.run_export(file.parent)
         self.assertFalse(file.exists())
+
+    async def read_cards(self) -> dict[str, Any]:
+        stored = await self.store.contacts.read_cards(self.account, None)
+        return {card.content.uid: json.loads(card.content.text)["prodId"] for card in stored}
+
+    def write_cards(self, *others: Any, **versions: str) -> None:
+        moment = "2026-01-02T03:04:05Z"
+        common = {"@type": "Card", "version": "1.0", "created": moment, "updated": moment}
+        cards = [common | {"uid": uid, "prodId": version} for uid, version in versions.items()]
+        others = tuple(common | other if isinstance(other, dict) else other for other in others)
+        (self.made.path / "sora-contacts.json").write_text(json.dumps([*cards, *others]))
+
+    async def test_exported_contacts_return_with_their_photos(self) -> None:
+        photo = {"1": {"kind": "photo", "uri": "data:image/png;base64,AAAA"}}
+        self.write_cards({"uid": "u1", "name": {"full": "Zoë"}, "media": photo})
+        self.assertEqual((await self.run_import(dry_run=True)).problems, [])
+        self.assertEqual((await self.run_import(patterns=("INBOX",))).problems, [])
+        self.assertEqual(await self.read_cards(), {})
+        self.assertEqual((await self.run_import()).problems, [])
+        await self.run_export(self.folder / "Back")
+        files = (self.made.path / "sora-contacts.json", self.folder / "Back/sora-contacts.json")
+        self.assertEqual(*[json.loads(file.read_text()) for file in files])
+
+    async def test_repeated_import_spares_contacts_that_were_changed_or_deleted_here(self) -> None:
+        contacts = self.store.contacts
+        self.write_cards(edited="old", deleted="old", untouched="old", dropped="old")
+        await self.run_import()
+        await contacts.remove_cards(self.account, [await contacts.find_card(self.account, "deleted") or 0])
+        (card,) = await contacts.read_cards(self.account, [await contacts.find_card(self.account, "edited") or 0])
+        own = CardContent(FIRST_BOOK, "edited", card.content.text.replace("old", "own"))
+        await contacts.replace_card(self.account, StoredCard(card.id, card.version, own), size_max=9_999)
+        self.write_cards(edited="new", deleted="new", untouched="new", added="new")
+        report = await self.run_import()
+        self.assertEqual(
+            await self.read_cards(), {"edited": "own", "untouched": "new", "dropped": "old", "added": "new"}
+        )
+        self.assertIn("sora-contacts.json: these cards differ here, and stay: edited", report.remarks)
+
+    async def test_import_names_bad_contacts_and_takes_the_others(self) -> None:
+        blob = {"1": {"kind": "photo", "blobId": "b1"}}
+        self.write_cards(7, {"uid": "a", "emails": 1}, {"uid": "b", "media": blob}, good="new")
+        problems = (await self.run_import()).problems
+        self.assertEqual([text.split(": ")[1] for text in problems], ["card 2", "card 3", "card 4"])
+        self.assertEqual(await self.read_cards(), {"good": "new"})
+        for text in ("[", "{}", '["\\ud800"]', "[" * 9_999):
+            (self.made.path / "sora-contacts.json").write_text(text)
+            (problem,) = (await self.run_import()).problems
+            self.assertRegex(problem, "^sora-contacts.json: ")
 
     async def test_repeated_maildir_export_applies_flag_changes_and_deletions(self) -> None:
         inbox = await self.row()

@@ -1,6 +1,7 @@
 """Checks the properties of contact cards (JSContact, RFC 9553 2). Unknown properties are kept as they are."""
 
 import calendar
+import json
 import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
@@ -11,6 +12,8 @@ from sora.protocols.jmap.errors import SetError, invalid_properties
 from sora.protocols.jmap.object_ids import is_id
 
 ValueTest = Callable[[Any], bool]
+_NOT_IN_TEXT: Final = frozenset(("id", "addressBookIds", "media"))
+_encode: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 _PROPERTY_NAME: Final = re.compile(r'[A-Za-z0-9@]+\Z|[^\x00-\x20"/~:]+:[^\x00-\x1f"/~]+\Z')
 """A registered name, or a vendor's domain and name (RFC 9553 1.7.2 and 1.8.1)."""
 _MOMENT: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z\Z")
@@ -217,6 +220,12 @@ def _check_extent(card: Mapping[str, Any]) -> None:
         if not level:
             return
     raise SetError("tooLarge", f"the card is nested more than {CONTACT_DEPTH_MAX} levels deep")
+
+
+def encode_card(card: Mapping[str, Any]) -> tuple[str, str]:
+    """Return the JSON texts in which a card is stored: one without ids and media, and one of its media."""
+    text = _encode({name: value for name, value in card.items() if name not in _NOT_IN_TEXT})
+    return text, _encode(card["media"]) if "media" in card else ""
 
 
 def find_image_type(data: bytes) -> str | None:

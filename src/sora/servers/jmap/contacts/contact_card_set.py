@@ -6,10 +6,10 @@ import uuid
 from collections.abc import Iterable
 from datetime import UTC, datetime
 from itertools import islice
-from typing import Any, Final
+from typing import Any
 
 from sora.protocols.jmap.arguments import write_moment
-from sora.protocols.jmap.contact_cards import check_card, check_days, find_image_type
+from sora.protocols.jmap.contact_cards import check_card, check_days, encode_card, find_image_type
 from sora.protocols.jmap.errors import SetError, invalid_properties
 from sora.protocols.jmap.object_ids import ObjectKind, parse_id, write_id, write_ids
 from sora.protocols.jmap.patches import apply_patch
@@ -18,9 +18,6 @@ from sora.servers.jmap.calls.context import PLANS_MAX
 from sora.servers.jmap.contacts.address_books import parse_book_id
 from sora.servers.jmap.object_types import JsonObject, ObjectSetter, list_changed_properties, record_failure
 from sora.storage.interfaces.contacts import PAGE_CARDS_MAX, PAGE_SIZE, CardContent, CardOutcome, StoredCard
-
-_NOT_IN_TEXT: Final = frozenset(("id", "addressBookIds", "media"))
-_encode: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
 
 def show_card(stored: StoredCard) -> JsonObject:
@@ -146,8 +143,7 @@ class CardSetter(ObjectSetter):
         card["addressBookIds"] = {write_id(ObjectKind.ADDRESS_BOOK, book): True}
         if "media" in card:
             card["media"] = await self._embed_blobs(card["media"])
-        text = _encode({name: value for name, value in card.items() if name not in _NOT_IN_TEXT})
-        content = CardContent(book, card["uid"], text, _encode(card["media"]) if "media" in card else "")
+        content = CardContent(book, card["uid"], *encode_card(card))
         self._check_size(content.size)
         self.context.budget.storing.spend(content.size)
         return content
