@@ -9,7 +9,7 @@ from tests.support.needs import require
 from tests.support.programs import BIN, run
 
 EXCHANGE = """
-import smtplib, socket
+import smtplib, socket, subprocess, sys
 
 far = socket.create_server(("127.0.0.1", 2525))
 far.settimeout(60)
@@ -28,8 +28,8 @@ def receive():
             connection.sendall(b"250 ok\\r\\n")
     return envelope
 
-def send(sender, recipient):
-    with smtplib.SMTP("127.0.0.1", local_hostname="far.example") as client:
+def send(sender, recipient, source="127.0.0.1"):
+    with smtplib.SMTP("127.0.0.1", local_hostname="far.example", source_address=(source, 0)) as client:
         client.sendmail(sender, recipient, f"From: {sender}\\r\\nSubject: for {recipient}\\r\\n\\r\\ntext\\r\\n")
 
 send("Bob@far.example", "info@example.org")
@@ -43,6 +43,10 @@ try:
     send("", rewritten.replace("Bob", "other"))
 except smtplib.SMTPRecipientsRefused as error:
     print("forged", *[code for code, _ in error.recipients.values()])
+
+subprocess.run(["sh", "-c", sys.argv[1]], check=True, stdout=subprocess.DEVNULL)
+send("", rewritten, "127.0.0.9")
+print("late", receive())
 """
 SCRIPT = """
 set -eu
@@ -58,7 +62,11 @@ trap 'tail -n 30 /var/log/sora.log /var/log/mail.log >&2' EXIT
 for _ in $(seq 240); do "$BIN/sora-admin" health -c /etc/sora.toml 2> /dev/null && break; sleep 0.5; done
 quickstart --yes > /dev/null
 "$BIN/sora-admin" forwards add info@example.org ann@example.org eve@far.example -c /etc/sora.toml
-"$PYTHON" -c "$EXCHANGE"
+# Clients on this host may relay, so the late bounce must come from outside `mynetworks`.
+"$PYTHON" -c "$EXCHANGE" "postconf -e 'mynetworks = 127.0.0.1'
+    $BIN/sora-admin quickstart example.org --email ann --no-spam-filter --hostname mx.example.org --yes \\
+        --acme-directory-url https://127.0.0.1:9/ || [ \\$? = 75 ]
+    postfix stop && postfix start"
 "$BIN/sora-admin" forwards set info@example.org --members-may-send -c /etc/sora.toml
 "$BIN/sora-admin" forwards list -c /etc/sora.toml
 echo "senders $(postmap -q info@example.org socketmap:unix:/var/spool/postfix/sora/socketmap:senders)"
@@ -80,5 +88,6 @@ class SenderRewritingTests(BareHostTestCase):
         self.assertIn("bounce ['', 'Bob@far.example']\n", output)
         self.assertIn("own ['ann@example.org', 'eve@far.example']\n", output)
         self.assertIn("forged 550\n", output)
+        self.assertIn("late ['', 'Bob@far.example']\n", output)
         self.assertIn("senders info@example.org,ann@example.org\n", output)
         self.assertIn("everything is set up already", output)

@@ -231,9 +231,19 @@ def plan_bounce_settings(
         settings["recipient_canonical_maps"] = ", ".join(filter(None, (maps, REVERSE_MAP)))
         if not maps:
             settings["recipient_canonical_classes"] = "envelope_recipient"
-    if all(expanded_name != site.hostname for _, expanded_name in present.destinations):
+    local_names = dict(present.destinations).values()
+    added = [] if site.hostname in local_names else ["$myhostname"]
+    if REVERSE_MAP in maps and (former := now.get("myhostname")) not in (
+        None,
+        site.hostname,
+        site.domain,
+        *local_names,
+    ):
+        # Mail that was forwarded under the former name bounces to that name.
+        added.append(str(former))
+    if added:
         others = [text for text, expanded_name in present.destinations if expanded_name != site.domain]
-        settings["mydestination"] = ", ".join((*others, "$myhostname"))
+        settings["mydestination"] = ", ".join((*others, *added))
     return merge_settings(present, changes, settings)
 
 
