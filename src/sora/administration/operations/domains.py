@@ -44,8 +44,8 @@ async def retire_domain(caller: AdministrationCaller, command: OneDomain) -> Ret
     if obstacle := await find_removal_obstacle(caller, command.domain):
         raise Impossible(obstacle)
     removed = await remove_domain(caller, command.domain)
-    if lists := await release_members(caller, command.domain):
+    if places := await release_members(caller, command.domain):
         caller.notices.add(
-            f"the people of {command.domain} are outside addresses now in these lists: {format_names(lists)}"
+            f"the people of {command.domain} are outside addresses now and get list mail: {format_names(places)}"
         )
     return RetiredDomain(removed)

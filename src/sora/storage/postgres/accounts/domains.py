@@ -185,7 +185,7 @@ class PostgresDomainLinks(SqlStore):
     @returns_deferred
     async def release_members(self, domain: str, living: Sequence[PermanentId]) -> list[str]:
         rows = await self._database.change(_RELEASE_MEMBERS, {"domain": domain, "living": list(living)})
-        return [forward for (forward,) in rows]
+        return [place for (place,) in rows]
 
     @returns_deferred
     async def check_rename(self, former: str, present: str) -> None:
