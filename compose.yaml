@@ -1,6 +1,6 @@
 # A whole mail host: sora, PostgreSQL, Postfix and Rspamd. docs/start/compose.md is its guide.
 # The variables come from the file .env beside this one.
-# Clones with the same name share their volumes. Give a second one COMPOSE_PROJECT_NAME in its .env.
+# Clones with the same name share their volumes, so the guide replaces this one by COMPOSE_PROJECT_NAME in .env.
 name: sora-host
 
 services:

@@ -4,9 +4,10 @@
 export CONTAINERS_CONF=$ENGINE/containers.conf CONTAINERS_STORAGE_CONF=$ENGINE/storage.conf
 export DOCKER_HOST=unix:///run/podman.sock COMPOSE_PROGRESS=plain
 HERE=$CHECKOUT/tests/documentation
-HOST_IMAGE=docker.io/library/sora-host-mail
+PROJECT=sora-$(echo /srv/clone | cksum | cut -d ' ' -f 1)
+HOST_IMAGE=docker.io/library/$PROJECT-mail
 PREVIOUS_IMAGE=sora-host:$PREVIOUS_RELEASE
-CONTAINER=sora-host-mail-1
+CONTAINER=$PROJECT-mail-1
 PASSWORD='a long password'
 trap 'echo "failed in ${FUNCNAME[*]}: $BASH_COMMAND" >&2' ERR
 source "$HERE/container_web_scenes.sh"
@@ -248,7 +249,8 @@ relay_from_gateway() {
 
 try_wrong_variables() {
     expect_failure 'SORA_DOMAIN=example.org' env SORA_HOSTNAME=mail.example.org docker-compose up
-    SORA_DOMAIN=example.org SORA_HOSTNAME=mail expect_failure 'correct SORA_HOSTNAME' docker compose run --rm mail
+    COMPOSE_PROJECT_NAME=$PROJECT SORA_DOMAIN=example.org SORA_HOSTNAME=mail \
+        expect_failure 'correct SORA_HOSTNAME' docker compose run --rm mail
 }
 
 # A reload checks the configuration with the server's variables, which no shell could read.
@@ -410,7 +412,7 @@ run_upgrade_of_guide() {
 
 start_previous_release() {
     docker compose down --volumes
-    printf 'SORA_DOMAIN=example.org\nSORA_HOSTNAME=mail.example.org\n' > .env
+    printf 'SORA_DOMAIN=example.org\nSORA_HOSTNAME=mail.example.org\nCOMPOSE_PROJECT_NAME=%s\n' "$PROJECT" > .env
     git checkout FORMER_COMMIT
     docker compose build
     docker compose up --wait

@@ -78,6 +78,7 @@ try_guessing_from_gateway() {
 try_new_host_behind_caddy() {
     start_daemon caddy caddy run --config /etc/caddy/Caddyfile
     printf 'SORA_DOMAIN=example.org\nSORA_HOSTNAME=mail.example.org\nSORA_WEB_SERVER=machine\n' > .env
+    echo "COMPOSE_PROJECT_NAME=$PROJECT" >> .env
     docker compose up --wait
     install_web_settings caddy
     wait_for in_host sora-admin tls renew mail.example.org
@@ -103,7 +104,7 @@ try_nginx_in_container() {
     sed -i 's/=machine/=container/' .env
     # This start also serves try_unmounted_backups.
     SORA_BACKUPS=/srv/unmounted docker compose up --wait
-    docker run --detach --name web --network sora-host_default --publish 80:80 --publish 443:443 --no-healthcheck \
+    docker run --detach --name web --network "${PROJECT}_default" --publish 80:80 --publish 443:443 --no-healthcheck \
         --volume /usr/sbin/nginx:/usr/sbin/nginx:ro --volume /etc/nginx:/etc/nginx:ro --tmpfs /var/lib/nginx --tmpfs /var/log/nginx \
         --volume $SHARED_CERTIFICATES:$SHARED_CERTIFICATES:ro --entrypoint nginx sora-host -g 'daemon off;'
     NAME=web FOLDER=/etc/nginx/conf.d install_web_settings nginx
