@@ -95,6 +95,14 @@ class AdminPageUser:
             self.browser.wait(button := _FIND_BUTTON % json.dumps(label))
             self.browser.run(f"{button}.click()")
 
+    def double_click(self, label: str) -> None:
+        """Click twice with the mouse on the place of a button, whatever is there after the first click."""
+        self.browser.wait(button := _FIND_BUTTON % json.dumps(label))
+        box = self.browser.run(f"({button}.scrollIntoView(), {button}.getBoundingClientRect().toJSON())")
+        place = box["x"] + box["width"] / 2, box["y"] + box["height"] / 2
+        self.browser.click(*place)
+        self.browser.click_again(*place)
+
     def see(self, text: str, selector: str = "body") -> None:
         self.browser.wait(f"document.querySelector({json.dumps(selector)}).innerText.includes({json.dumps(text)})")
 

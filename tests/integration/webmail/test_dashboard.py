@@ -372,3 +372,20 @@ class TeamPageTests(AdminPageTests):
             user.see("Team mailbox", "dialog .tag")
 
         await self.visit(visit)
+
+    @long_test
+    async def test_double_click_removes_one_member_of_a_team(self) -> None:
+        def visit(user: AdminPageUser) -> None:
+            for address in (BEN, EVE):
+                user.manage("POST", "/profiles", {"email": address})
+            user.manage("PUT", f"/administrators/{ANNA}", {"everything": True})
+            user.sign_in(ANNA)
+            user.click("Teams and groups", "New team mailbox")
+            user.fill(team_address=SALES, members="ben, eve, anna")
+            user.click("Save", f"Change: {SALES}")
+            user.double_click(f"Remove: {BEN}")
+            user.click("Save")
+            user.see("Saved", "#account-message")
+            self.assertEqual(user.manage("GET", f"/teams/{SALES}")["people"], [ANNA, EVE])
+
+        await self.visit(visit)
