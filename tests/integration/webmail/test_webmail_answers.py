@@ -5,8 +5,8 @@ from collections.abc import Callable
 
 from tests.integration.serving import ANNA
 from tests.integration.webmail.folder_case import REPLY, TEAM, FolderTests
-from tests.integration.webmail.page_actions import SAVE, write_subject
-from tests.integration.webmail.sample_mail import ONE, make_message
+from tests.integration.webmail.page_actions import SAVE, begin_message, write_subject
+from tests.integration.webmail.sample_mail import FRAME, HTML, ONE, make_message
 from tests.integration.webmail.webmail_user import WebmailUser
 from tests.support.long import long_test
 
@@ -184,5 +184,29 @@ class AnswerTests(FolderTests):
             self.wait_for_count("INBOX", 0)
             self.wait_for_count("Health", 1)
             self.assertNotIn("Diagnosis", json.dumps(user.browser.ask("Page.getNavigationHistory")))
+
+        await self.visit_team(visit)
+
+    async def test_half_typed_recipient_survives_a_reload_and_the_time_of_sending_has_a_limit(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            begin_message(user, "bob@example.net")
+            user.browser.run("document.querySelector('#write-to').focus()")
+            user.browser.write("zoe@example.net")
+            user.browser.go(f"{user.url}?again")
+            user.wait("document.querySelectorAll('.chip').length === 2")
+            user.click("More ways to send")
+            user.click("Choose when to send …")
+            self.type_into(user, "dialog [name=date]", "2999-01-01T08:00")
+            self.assertTrue(user.browser.run("document.querySelector('dialog [name=date]').validity.rangeOverflow"))
+
+        await self.visit_team(visit)
+
+    async def test_wide_table_scrolls_by_itself_and_the_text_around_it_keeps_its_size(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            row = "<tr>" + "<td>1234567890.00</td>\r\n" * 30
+            self.answers.deliver(make_message("Figures", f"<p>See below.</p><table>{row * 3}</table>", more=HTML))
+            user.open_message("Figures")
+            user.wait(f"{FRAME}.querySelector('table[data-scrolled]')")
+            self.assertEqual(user.browser.run(f"{FRAME}.body.style.zoom"), "1")
 
         await self.visit_team(visit)
