@@ -25,7 +25,7 @@ from bench.report import (
     print_line,
 )
 from bench.rounds import measure_workloads
-from bench.servers.selection import SERVER_NAMES, ServerSelection, start_servers
+from bench.servers.selection import OTHER_SORA, SERVER_NAMES, ServerSelection, start_servers
 from bench.soak import run_soak_test
 from bench.webhooks import run_webhook_benchmark
 from bench.workloads.table import WORKLOAD_GROUPS, WORKLOADS
@@ -66,7 +66,7 @@ def _parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
         "--sync-ms", type=float, default=0.0, metavar="MS", help="let each sync of all servers take at least so long"
     )
     parser.add_argument("--workers", type=int, help="worker processes of sora (default: sora's own default)")
-    parser.add_argument("--settings", type=Path, metavar="FILE", help="TOML to append to sora's configuration")
+    parser.add_argument("--settings", type=Path, metavar="FILE", help="TOML whose tables replace those of the guides")
     parser.add_argument(
         "--agree",
         type=int,
@@ -75,6 +75,9 @@ def _parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
     )
     parser.add_argument(
         "--soak", type=float, metavar="MINUTES", help="run sora at half load and report what grows, such as memory"
+    )
+    parser.add_argument(
+        "--checkout", type=lambda name: Path(name).absolute(), metavar="DIR", help="measure the sora in DIR/.venv"
     )
     parser.add_argument("--json", type=Path, metavar="FILE", help="write all results to a file")
     parser.add_argument("--list", action="store_true", help="list the workloads")
@@ -86,13 +89,10 @@ def _parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
         metavar="URL",
         help="use http://HOST:PORT/BUCKET, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (default: one in memory)",
     )
-    distance.add_argument(
-        "--checkout", type=lambda name: Path(name).absolute(), metavar="DIR", help="measure the sora in DIR/.venv"
-    )
     installation = parser.add_argument_group("the settings of the guides")
     installation.add_argument("--installation", action="store_true", help="measure this; with --workers and --checkout")
     installation.add_argument("--mbox", type=Path, metavar="FILE", help="the stored mail (default: 12 MB, generated)")
-    counts = parser.add_argument_group("the instructions of store, append, deliver and phone")
+    counts = parser.add_argument_group("the instructions of store, append, multiappend, deliver and phone")
     counts.add_argument("--instructions", action="store_true", help="count them; with --only, --settings, --checkout")
     webhooks = parser.add_argument_group("webhooks: their delay, a dead receiver, and its backlog")
     webhooks.add_argument("--webhooks", action="store_true", help="measure this; with --rounds, --workers, --checkout")
@@ -149,7 +149,9 @@ def _select_servers(options: argparse.Namespace) -> ServerSelection:
         if name not in SERVER_NAMES:
             raise SystemExit(f"unknown server {name}; choose from {', '.join(SERVER_NAMES)}")
     settings = options.settings.read_text("utf-8") if options.settings is not None else ""
-    return ServerSelection(names, settings, options.workers, options.sync_ms / 1000)
+    if options.checkout is not None:
+        names.insert(1, OTHER_SORA)
+    return ServerSelection(names, settings, options.workers, options.sync_ms / 1000, options.checkout)
 
 
 def _raise_open_files_limit() -> None:

@@ -11,14 +11,25 @@ _GUIDES = Path(__file__).parent.parent / "docs/start"
 _NEED_OTHER_HOSTS = ("relay", "servers")
 
 
-def read_guide_settings(backup_place: Path) -> str:
-    """Return the TOML of the provider and of the small firm together, with the backups in another place."""
+def read_guide_settings(backup_place: Path | None, own: str = "") -> str:
+    """Return the TOML of the provider and of the small firm together, with the backups in another place or none.
+
+    The tables of `own` replace theirs.
+    """
     settings: dict[str, Any] = {}
     for page in ("provider.md", "small-firm.md"):
         for block in re.findall(r"```toml\n(.*?)```", (_GUIDES / page).read_text("utf-8"), re.S):
             settings |= tomllib.loads(block)
-    settings["backup"]["place"] = str(backup_place)
-    return toml.dumps({name: table for name, table in settings.items() if name not in _NEED_OTHER_HOSTS})
+    backup = settings.pop("backup")
+    if backup_place is not None:
+        settings["backup"] = backup | {"place": str(backup_place)}
+    usable = {name: table for name, table in settings.items() if name not in _NEED_OTHER_HOSTS}
+    return toml.dumps(usable | tomllib.loads(own))
+
+
+def read_account_quota() -> str:
+    """Return the storage that the guides give to each account."""
+    return str(tomllib.loads(read_guide_settings(None))["quota"]["storage"])
 
 
 def read_domain_quota() -> str:

@@ -8,6 +8,7 @@ import argparse
 import contextlib
 import imaplib
 import mailbox
+import os
 import re
 import smtplib
 import ssl
@@ -17,12 +18,12 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
-from bench.guide_settings import read_domain_quota, read_guide_settings
+from bench.guide_settings import read_guide_settings
 from bench.machine import measure_disk_usage
 from bench.messages import make_message
 from bench.report import print_line
 from bench.servers.dovecot import DovecotMdboxServer
-from bench.servers.server import PASSWORD, USER_COUNT, Server, ServerUnavailable, WorkloadSkipped, make_address
+from bench.servers.server import PASSWORD, USER_COUNT, Server, ServerUnavailable, make_address
 from bench.servers.sora import SoraServer
 
 _PAUSE = 0.5
@@ -49,7 +50,6 @@ class GuidedSoraServer(SoraServer):
     def set_up(self) -> None:
         """Start the server, and run the commands of the guides."""
         super().set_up()
-        self.run_command("quota", "set", "--domain", "example.org", "--storage", read_domain_quota())
         self.run_command("backup")
 
 
@@ -74,6 +74,8 @@ def _poll_inbox(server: Server, user: int) -> None:
     context.verify_mode = ssl.CERT_NONE
     with imaplib.IMAP4_SSL(*server.imaps, ssl_context=context, timeout=120) as client:
         client.login(make_address(user), PASSWORD)
+        client.capabilities = tuple(client.capability()[1][-1].decode().split())
+        client.enable("CONDSTORE")
         client.list()
         client.select()
         if client.uid("FETCH", "*", "(FLAGS)")[0] != "OK":
@@ -120,6 +122,36 @@ def _measure_lone_message(servers: Sequence[Server]) -> Figures:
     return growth | {"ms until its answer": waits}
 
 
+def _measure_lone_poll(servers: Sequence[Server], idling: Figures) -> Figures:
+    """Return the cost of a poll after half a minute of quiet, in which unused connections to the database close."""
+    with _count_work(servers) as growth:
+        for user in range(1, _FAMILY_SIZE + 1):
+            for server in servers:
+                _poll_inbox(server, user)
+            time.sleep(_IDLE_SECONDS / 2)
+    return _subtract_idling(growth, idling, _FAMILY_SIZE)
+
+
+def _measure_doctor(server: SoraServer) -> float:
+    """Return the CPU milliseconds of the command that a timer runs every five minutes: the least of three runs."""
+    times = []
+    for _ in range(3):
+        before = os.times()
+        server.run_command("doctor", "--report")
+        after = os.times()
+        times.append(after.children_user + after.children_system - before.children_user - before.children_system)
+    return 1_000 * min(times)
+
+
+def _subtract_idling(growth: Figures, idling: Figures, count: int) -> Figures:
+    """Return the growth of each counter for one of `count` operations."""
+    seconds = growth.pop("seconds")
+    return {
+        counter: {name: (row[name] - idling[counter][name] * seconds[name]) / count for name in row}
+        for counter, row in growth.items()
+    }
+
+
 def _measure_cold(servers: Sequence[Server], operation: Callable[[Server, int], None], idling: Figures) -> Figures:
     """Return the growth of each counter for one operation. The family goes first, and lets the programs warm up."""
     for server in servers:
@@ -134,11 +166,7 @@ def _measure_cold(servers: Sequence[Server], operation: Callable[[Server, int], 
                 operation(server, user)
             time.sleep(_PAUSE)
         time.sleep(_QUIET_SECONDS)
-    seconds = growth.pop("seconds")
-    return {
-        counter: {name: (row[name] - idling[counter][name] * seconds[name]) / len(users) for name in row}
-        for counter, row in growth.items()
-    }
+    return _subtract_idling(growth, idling, len(users))
 
 
 def _iterate_family_mail(mbox: Path | None) -> Iterator[bytes]:
@@ -150,7 +178,7 @@ def _iterate_family_mail(mbox: Path | None) -> Iterator[bytes]:
 
 
 def _fill_accounts(server: Server, mbox: Path | None) -> None:
-    server.add_filters(1, USER_COUNT)
+    server.follow_guides()
     for number, content in enumerate(_iterate_family_mail(mbox)):
         _deliver_message(server, content, [number % _FAMILY_SIZE + 1])
     for user in range(1, USER_COUNT + 1):
@@ -181,6 +209,9 @@ def _measure_everything(servers: Sequence[Server]) -> Figures:
         memory = sum(sum(server.processes.read_memory(field).values()) for field in ("Pss_Anon", "Pss_Shmem"))
         for row, value in ({"idle, MB of memory": memory / _MEGABYTE} | _measure_disk(server)).items():
             figures.setdefault(row, {})[server.name] = value
+    figures |= {f"lone poll, {counter}": row for counter, row in _measure_lone_poll(servers, idling).items()}
+    soras = [server for server in servers if isinstance(server, SoraServer)]
+    figures["doctor's timer, CPU ms"] = {server.name: _measure_doctor(server) for server in soras}
     for name, operation in (("cold delivery", _deliver_new_mail), ("cold poll", _poll_inbox)):
         print_line(name)
         figures |= {f"{name}, {counter}": row for counter, row in _measure_cold(servers, operation, idling).items()}
@@ -204,7 +235,7 @@ def run_installation_benchmark(options: argparse.Namespace) -> int:
                 server.set_up()
                 _fill_accounts(server, options.mbox)
                 servers.append(server)
-            except (ServerUnavailable, WorkloadSkipped) as error:
+            except ServerUnavailable as error:
                 print_line(f"{server.name} is left out: {error}")
         if candidates[0] not in servers:
             return 1

@@ -11,10 +11,12 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from random import Random
 
 from bench.driver import ConnectionScripts, LoadDriver
+from bench.guide_settings import read_guide_settings
 from bench.measurement import BenchmarkSizes, Measurement
 from bench.messages import make_message
 from bench.report import format_table, print_line
@@ -35,9 +37,10 @@ def _make_stores(measurement: Measurement, count: int) -> ConnectionScripts:
     return connection, [[make_command(command)] for command in commands]
 
 
-def _make_appends(measurement: Measurement, count: int) -> ConnectionScripts:
+def _make_appends(measurement: Measurement, count: int, *, batch_size: int = 1) -> ConnectionScripts:
     (connection,) = measurement.open_imap(first_user=_RECIPIENT)
-    return connection, [[make_append("Archive", make_message(next(message_numbers), SMALL))] for _ in range(count)]
+    batches = ([make_message(next(message_numbers), SMALL) for _ in range(batch_size)] for _ in range(count))
+    return connection, [[make_append("Archive", *batch)] for batch in batches]
 
 
 def _make_deliveries(measurement: Measurement, count: int) -> ConnectionScripts:
@@ -47,7 +50,7 @@ def _make_deliveries(measurement: Measurement, count: int) -> ConnectionScripts:
 
 
 def _make_phone_sessions(measurement: Measurement, count: int) -> ConnectionScripts:
-    connection = measurement.add_connection(measurement.server.imap, reconnects=True)
+    connection = measurement.add_connection(measurement.server.imaps, reconnects=True)
     chance = Random(next(message_numbers))  # noqa: S311  no secret
     return connection, [make_phone_session(make_address(_READER), _INBOX_SIZE, chance) for _ in range(count)]
 
@@ -55,6 +58,7 @@ def _make_phone_sessions(measurement: Measurement, count: int) -> ConnectionScri
 _OPERATIONS: dict[str, tuple[Callable[[Measurement, int], ConnectionScripts], int]] = {
     "store": (_make_stores, 1_600),
     "append": (_make_appends, 500),
+    "multiappend": (partial(_make_appends, batch_size=25), 20),
     "deliver": (_make_deliveries, 500),
     "phone": (_make_phone_sessions, 400),
 }
@@ -126,9 +130,10 @@ def run_instruction_count(options: argparse.Namespace) -> int:
         raise SystemExit("--instructions needs Valgrind: apt-get install valgrind")
     settings = options.settings.read_text("utf-8") if options.settings is not None else ""
     with tempfile.TemporaryDirectory(prefix="mail-bench-", ignore_cleanup_errors=True) as directory:
-        server = CountedSoraServer(Path(directory), settings, options.checkout)
+        server = CountedSoraServer(Path(directory), read_guide_settings(None, settings), options.checkout)
         try:
             server.set_up()
+            server.follow_guides()
             measurement = _fill_inbox(server)
             server.restart_under_callgrind()
             # Valgrind 3.19 cannot deliver the SIGCHLD for a paused child to the fork server, and ends it.

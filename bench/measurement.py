@@ -99,17 +99,16 @@ class Measurement:
     figures: RoundFigures = attrs.Factory(RoundFigures)
     _connections: list[ScriptedConnection] = attrs.Factory(list)
 
-    def add_connection(
-        self, address: tuple[str, int], *, reconnects: bool = False, tls: bool = False
-    ) -> ScriptedConnection:
+    def add_connection(self, address: tuple[str, int], *, reconnects: bool = False) -> ScriptedConnection:
         """Return a connection that opens with its first script and is closed after the round."""
+        tls = address[1] in (self.server.imaps_port, self.server.pop3s_port)
         connection = ScriptedConnection(address, reconnects=reconnects, tls=_TLS if tls else None)
         self._connections.append(connection)
         return connection
 
     def open_imap(self, count: int = 1, *, first_user: int, mailbox: str | None = None) -> list[ScriptedConnection]:
         """Return IMAP connections, signed in as successive users, with a mailbox selected if one is given."""
-        connections = [self.add_connection(self.server.imap) for _ in range(count)]
+        connections = [self.add_connection(self.server.imaps) for _ in range(count)]
         self.prepare(
             (connection, [make_login(make_address(user), mailbox)])
             for user, connection in enumerate(connections, first_user)

@@ -3,6 +3,7 @@
 import math
 import sys
 from collections.abc import Collection, Mapping, Sequence
+from itertools import product
 from statistics import median
 from typing import Any
 
@@ -15,14 +16,18 @@ WorkloadRounds = dict[str, list[RoundFigures]]
 Results = Mapping[str, WorkloadRounds]
 """The rounds of all workloads by name."""
 _REFERENCES = ("dovecot", "dovecot-mdbox", "dovecot-xapian")
+"""The setups of Dovecot that sync as by default."""
+_SYNCING_REFERENCE = "dovecot-fsync"
 _PROXY_REFERENCE = "dovecot-proxy"
 _PROXIES = ("sora-proxy", "haproxy", _PROXY_REFERENCE)
 _RESULT_HEADINGS = (
-    "workload", "server", "per s", "p50 ms", "p99 ms", "CPU µs", "Python", "PostgreSQL", "later", "rate ×", "CPU ×", "",
+    "workload", "server", "per s", "p50 ms", "p99 ms", "CPU µs", "Python", "PostgreSQL", "later", "rate ×", "CPU ×",
+    "rate × fsync", "",
 )  # fmt: skip
 _CONDITION_HEADINGS = ("workload", "server", "rounds per s", "client % of server", "others % of machine", "sync ms")
 _COMPARISON_HEADINGS = ("workload", "server", "rate × of each run", "difference", "CPU × of each run", "difference")
-_OVERVIEW_HEADINGS = ("sora beside the fastest Dovecot", "workloads", "ahead in", "median rate ×", "weakest", "best")
+_OVERVIEW_HEADINGS = ("sora beside", "kind", "workloads", "ahead in", "median rate ×", "weakest", "best")
+_WORKLOAD_KINDS = (("changes, sign-ins and first questions", False), ("repeated questions", True))
 _VALUE_TEXTS = {
     "message octets": "octets per message",
     "stored octets": "stored",
@@ -63,7 +68,7 @@ def format_number(value: float) -> str:
 def find_reference(rounds: WorkloadRounds, server: str) -> str | None:
     """Return the Dovecot with the highest rate in a workload, for a proxy Dovecot's proxy; None for Dovecot itself."""
     names = (_PROXY_REFERENCE,) if server in _PROXIES else _REFERENCES
-    measured = [] if server in names else [name for name in names if name in rounds]
+    measured = [] if server in (*names, _SYNCING_REFERENCE) else [name for name in names if name in rounds]
     return max(measured, key=lambda name: median(figures.rate for figures in rounds[name]), default=None)
 
 
@@ -81,6 +86,13 @@ def compare_with_reference(rounds: WorkloadRounds, server: str) -> tuple[RoundRa
     )
 
 
+def compare_with_syncing(rounds: WorkloadRounds, server: str) -> RoundRatio | None:
+    """Return the ratio of sora's rate to that of the Dovecot that waits for the disk after each change."""
+    if not server.startswith("sora") or server in _PROXIES or _SYNCING_REFERENCE not in rounds:
+        return None
+    return compare_rounds(*([figures.rate for figures in rounds[name]] for name in (server, _SYNCING_REFERENCE)))
+
+
 def _format_result(name: str, server: str, rounds: WorkloadRounds) -> list[str]:
     """Return the table row of a workload on one server."""
     summary = summarize_rounds(rounds[server])
@@ -93,7 +105,8 @@ def _format_result(name: str, server: str, rounds: WorkloadRounds) -> list[str]:
     remarks = [f"{format_number(value)} {_VALUE_TEXTS.get(key, key)}" for key, value in summary.values.items()]
     if summary.failures:
         remarks.append(f"{summary.failures} failed")
-    return [name, server, *cells, str(rate_ratio or ""), str(cpu_ratio or ""), ", ".join(remarks)]
+    ratios = rate_ratio, cpu_ratio, compare_with_syncing(rounds, server)
+    return [name, server, *cells, *(str(ratio or "") for ratio in ratios), ", ".join(remarks)]
 
 
 def format_results(results: Results) -> str:
@@ -108,19 +121,19 @@ def format_results(results: Results) -> str:
 
 def format_overview(results: Results, repeated: Collection[str]) -> str:
     """Return a Markdown table with the median, weakest and best of sora's ratios; `repeated` workloads apart."""
-    ratios = {
-        name: ratio.middle
-        for name, rounds in results.items()
-        if "sora" in rounds and (ratio := compare_with_reference(rounds, "sora")[0]) is not None
+    measured = {name: rounds for name, rounds in results.items() if "sora" in rounds}
+    by_reference = {
+        "the fastest Dovecot": {name: compare_with_reference(rounds, "sora")[0] for name, rounds in measured.items()},
+        "mail_fsync = always": {name: compare_with_syncing(rounds, "sora") for name, rounds in measured.items()},
     }
     rows = []
-    for kind, is_repeated in (("changes, sign-ins and first questions", False), ("repeated questions", True)):
-        ranked = sorted((ratio, name) for name, ratio in ratios.items() if (name in repeated) == is_repeated)
+    for (reference, ratios), (kind, is_repeated) in product(by_reference.items(), _WORKLOAD_KINDS):
+        ranked = sorted((one.middle, name) for name, one in ratios.items() if one and (name in repeated) == is_repeated)
         if ranked:
             counts = str(len(ranked)), str(sum(ratio > 1 for ratio, _ in ranked))
             extremes = [f"{ratio:.2f} {name}" for ratio, name in (ranked[0], ranked[-1])]
-            rows.append([kind, *counts, f"{median(ratio for ratio, _ in ranked):.2f}", *extremes])
-    return format_table(_OVERVIEW_HEADINGS, rows, number_columns=(1, 2, 3))
+            rows.append([reference, kind, *counts, f"{median(ratio for ratio, _ in ranked):.2f}", *extremes])
+    return format_table(_OVERVIEW_HEADINGS, rows, number_columns=(2, 3, 4))
 
 
 def format_conditions(results: Results, processor_count: int) -> str:

@@ -34,8 +34,8 @@ def make_command(text: str | bytes) -> Step:
 
 
 def make_login(user: str, mailbox: str | None = None, *, password: str = PASSWORD) -> list[Step]:
-    """Return the steps that wait for the IMAP greeting, sign in, and select a mailbox if one is given."""
-    steps = [Step(b"", b"* OK"), make_command(f'LOGIN {user} "{password}"')]
+    """Return the steps that sign in to IMAP, enable CONDSTORE, and select a mailbox if one is given."""
+    steps = [Step(b"", b"* OK"), make_command(f'LOGIN {user} "{password}"'), make_command("ENABLE CONDSTORE")]
     return steps if mailbox is None else [*steps, make_command(f"SELECT {mailbox}")]
 
 

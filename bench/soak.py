@@ -131,7 +131,7 @@ class SoakLoad:
         ]
 
     def _add_connections(self, count: int) -> list[ScriptedConnection]:
-        return [self._measurement.add_connection(self._measurement.server.imap, reconnects=True) for _ in range(count)]
+        return [self._measurement.add_connection(self._measurement.server.imaps, reconnects=True) for _ in range(count)]
 
     def _make_deliveries(self) -> Iterator[ClientScript]:
         for number in self._message_numbers:

@@ -1,6 +1,6 @@
 """Dovecot 2.3 with its own configuration and data directory, on free ports.
 
-Mail is stored as Maildir or mdbox, and synced as by default. Processes are reused, as Dovecot's documentation
+Mail is stored as Maildir or mdbox, and each account has a quota. Processes are reused, as Dovecot's documentation
 recommends for busy servers. The configuration, mail and processes of an installed Dovecot are not touched.
 """
 
@@ -12,6 +12,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
+from bench.guide_settings import read_account_quota
 from bench.machine import count_processors, measure_disk_usage
 from bench.servers.server import (
     FILTER_SCRIPT,
@@ -76,6 +77,12 @@ first_valid_gid = 1
 mail_home = {directory}/mail/%u
 mail_location = {mail_location}
 verbose_proctitle = no
+mail_plugins = quota
+plugin {{
+  quota = count:User quota
+  quota_vsizes = yes
+  quota_rule = *:storage={quota}
+}}
 {settings}
 passdb {{
   driver = passwd-file
@@ -130,11 +137,12 @@ service pop3-login {{
   process_limit = {cores}
   process_min_avail = {cores}
   inet_listener pop3 {{
-    address = {host}
-    port = {port}
+    port = 0
   }}
   inet_listener pop3s {{
-    port = 0
+    address = {host}
+    port = {port}
+    ssl = yes
   }}
 }}
 service pop3 {{
@@ -152,7 +160,7 @@ plugin {
 }
 """
 _XAPIAN = """
-mail_plugins = fts fts_xapian
+mail_plugins = $mail_plugins fts fts_xapian
 plugin {
   fts = xapian
   fts_xapian = partial=3 full=20
@@ -192,7 +200,7 @@ def _is_installed(file: str) -> bool:
 
 
 class DovecotServer(Server):
-    """Dovecot with Maildir, IMAP and LMTP, and with POP3 and Sieve if they are installed."""
+    """Dovecot with Maildir, IMAP and LMTP, and with POP3 if it is installed."""
 
     name = "dovecot"
     idle_sessions_max = 400  # each session is a process of half a megabyte
@@ -218,11 +226,11 @@ class DovecotServer(Server):
         self.start()
 
     @property
-    def pop3(self) -> tuple[str, int]:
-        """The address for POP3. Raises `WorkloadSkipped`."""
+    def pop3s(self) -> tuple[str, int]:
+        """The address for POP3 over TLS. Raises `WorkloadSkipped`."""
         if not _is_installed(_POP3_PROGRAM):
             raise WorkloadSkipped("Dovecot's POP3 server is not installed (Debian: dovecot-pop3d)")
-        return HOST, self.pop3_port
+        return HOST, self.pop3s_port
 
     def start(self) -> None:
         """Start Dovecot."""
@@ -243,7 +251,7 @@ class DovecotServer(Server):
             lmtp=self.lmtp_port,
             cores=count_processors(),
             protocols=" pop3" if has_pop3 else "",
-            pop3=_POP3.format(cores=count_processors(), host=HOST, port=self.pop3_port) if has_pop3 else "",
+            pop3=_POP3.format(cores=count_processors(), host=HOST, port=self.pop3s_port) if has_pop3 else "",
             sieve=_SIEVE if _is_installed(_SIEVE_PLUGIN) else "",
             internal_user=internal_user.pw_name,
             internal_group=grp.getgrgid(internal_user.pw_gid).gr_name,
@@ -251,6 +259,7 @@ class DovecotServer(Server):
             mail_user=mail_user.pw_name,
             mail_group=mail_user.pw_gid,
             mail_location=self.mail_location,
+            quota=read_account_quota().upper().removesuffix("B"),
             settings=self.settings,
         )
         self._configuration_file.write_text(text, "utf-8")
@@ -266,11 +275,11 @@ class DovecotServer(Server):
         with (self.directory / "users").open("a", encoding="utf-8") as file:
             file.writelines(f"{make_address(number)}:{{PLAIN}}{PASSWORD}::::::\n" for number in range(first, last + 1))
 
-    def add_filters(self, first: int, last: int) -> None:
-        """Write the script into the home directory of each user and compile it."""
+    def follow_guides(self) -> None:
+        """Write the script into the home directory of each user and compile it. Raises `ServerUnavailable`."""
         if not _is_installed(_SIEVE_PLUGIN):
-            raise WorkloadSkipped("Dovecot's Pigeonhole is not installed (Debian: dovecot-sieve)")
-        for number in range(first, last + 1):
+            raise ServerUnavailable("Dovecot's Pigeonhole is not installed (Debian: dovecot-sieve)")
+        for number in range(1, USER_COUNT + 1):
             home = self.directory / "mail" / make_address(number)
             home.mkdir(exist_ok=True)
             script = home / ".dovecot.sieve"
@@ -299,6 +308,13 @@ class DovecotMdboxServer(DovecotServer):
     name = "dovecot-mdbox"
     mail_location = "mdbox:~/mdbox"
     cache_files = ("dovecot.index.cache",)  # only the indexes have the flags
+
+
+class DovecotSyncingServer(DovecotMdboxServer):
+    """Dovecot with mdbox, which waits for the disk after each change, as sora does. By default, flags do not wait."""
+
+    name = "dovecot-fsync"
+    settings = "mail_fsync = always"
 
 
 class DovecotXapianServer(DovecotMdboxServer):

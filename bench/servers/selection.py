@@ -7,18 +7,29 @@ from pathlib import Path
 
 import attrs
 
+from bench.guide_settings import read_guide_settings
 from bench.report import print_line
 from bench.servers.cyrus import CyrusServer
-from bench.servers.dovecot import DovecotMdboxServer, DovecotServer, DovecotXapianServer
+from bench.servers.dovecot import DovecotMdboxServer, DovecotServer, DovecotSyncingServer, DovecotXapianServer
 from bench.servers.proxies import DovecotProxy, HaProxy, ProxyServer, SoraProxy
 from bench.servers.server import Server, ServerUnavailable
 from bench.servers.sora import SoraServer
 from bench.slow_sync import compile_slow_sync
 
 _MAIL_SERVERS: dict[str, type[Server]] = {
-    server.name: server for server in (SoraServer, DovecotServer, DovecotMdboxServer, DovecotXapianServer, CyrusServer)
+    server.name: server
+    for server in (
+        SoraServer,
+        DovecotServer,
+        DovecotMdboxServer,
+        DovecotSyncingServer,
+        DovecotXapianServer,
+        CyrusServer,
+    )
 }
 _PROXIES: dict[str, type[ProxyServer]] = {proxy.name: proxy for proxy in (SoraProxy, DovecotProxy, HaProxy)}
+OTHER_SORA = "sora-other"
+"""The name of the sora of another checkout."""
 SERVER_NAMES = (*_MAIL_SERVERS, *_PROXIES)
 
 
@@ -28,11 +39,13 @@ class ServerSelection:
 
     names: Sequence[str]
     sora_settings: str = ""
-    """TOML that is appended to sora's configuration."""
+    """TOML whose tables replace those of the guides."""
     sora_workers: int | None = None
     """None: the default of sora."""
     sync_seconds: float = 0.0
     """The least time that each sync of a file takes, for all servers."""
+    checkout: Path | None = None
+    """The source tree of `OTHER_SORA`."""
 
 
 def _make_server(name: str, directory: Path, selection: ServerSelection, running: Sequence[Server]) -> Server:
@@ -41,8 +54,13 @@ def _make_server(name: str, directory: Path, selection: ServerSelection, running
         if not running:
             raise ServerUnavailable("a proxy needs another server before it in the list")
         return _PROXIES[name](directory, running[0])
-    if name == SoraServer.name:
-        return SoraServer(directory, selection.sora_settings, selection.sora_workers)
+    if name in (SoraServer.name, OTHER_SORA):
+        checkout = selection.checkout if name == OTHER_SORA else None
+        sora = SoraServer(
+            directory, read_guide_settings(None, selection.sora_settings), selection.sora_workers, checkout
+        )
+        sora.name = name
+        return sora
     return _MAIL_SERVERS[name](directory)
 
 
@@ -64,6 +82,7 @@ def start_servers(selection: ServerSelection) -> Iterator[list[Server]]:
                 server.slow_sync = slow_sync
                 stack.callback(server.stop)
                 server.set_up()
+                server.follow_guides()
             except ServerUnavailable as error:
                 print_line(f"{name} is left out: {error}")
                 continue

@@ -95,7 +95,7 @@ class Server:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.version = ""
-        self.imap_port, self.lmtp_port, self.imaps_port, self.pop3_port = find_free_ports(4)
+        self.imap_port, self.lmtp_port, self.imaps_port, self.pop3s_port = find_free_ports(4)
         self.prepared: set[str] = set()
         """Names of the mailboxes, users and indexes that workloads have already created on this server."""
         self._process: subprocess.Popen[bytes] | None = None
@@ -111,8 +111,8 @@ class Server:
         return HOST, self.imaps_port
 
     @property
-    def pop3(self) -> tuple[str, int]:
-        """The address for POP3. Raises `WorkloadSkipped`."""
+    def pop3s(self) -> tuple[str, int]:
+        """The address for POP3 over TLS. Raises `WorkloadSkipped`."""
         raise WorkloadSkipped(f"the benchmark does not configure POP3 for {self.name}")
 
     @property
@@ -146,9 +146,8 @@ class Server:
         """Create the users with the numbers from `first` to `last`."""
         raise NotImplementedError
 
-    def add_filters(self, first: int, last: int) -> None:
-        """Activate `FILTER_SCRIPT` for the users from `first` to `last`. Raises `WorkloadSkipped`."""
-        raise WorkloadSkipped(f"the benchmark does not configure filter scripts for {self.name}")
+    def follow_guides(self) -> None:
+        """Give the first users `FILTER_SCRIPT`, and their domain a quota, if the benchmark can do that here."""
 
     def settle(self) -> None:
         """Bring delivered mail into the form in which the server keeps older mail. Raises `ServerUnavailable`."""

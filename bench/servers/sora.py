@@ -11,6 +11,7 @@ import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 
+from bench.guide_settings import read_domain_quota
 from bench.machine import measure_disk_usage
 from bench.servers.server import (
     HOST,
@@ -43,6 +44,10 @@ addr = "{host}:{imap}"
 [servers.imaps]
 addr = "{host}:{imaps}"
 type = "imap"
+tls = true
+[servers.pop3s]
+addr = "{host}:{pop3s}"
+type = "pop3"
 tls = true
 [servers.lmtp]
 addr = "{host}:{lmtp}"
@@ -86,7 +91,7 @@ class SoraServer(Server):
         self._python = Path(sys.executable) if checkout is None else checkout / ".venv/bin/python"
         self._settings = settings
         self._original_workers = self._workers = workers
-        self._metrics_port, self.jmap_port = find_free_ports(2)
+        self._metrics_port, self.jmap_port, self._pop3_port = find_free_ports(3)
 
     @property
     def metrics_url(self) -> str:
@@ -96,7 +101,12 @@ class SoraServer(Server):
     @property
     def pop3(self) -> tuple[str, int]:
         """The address for POP3."""
-        return HOST, self.pop3_port
+        return HOST, self._pop3_port
+
+    @property
+    def pop3s(self) -> tuple[str, int]:
+        """The address for POP3 over TLS."""
+        return HOST, self.pop3s_port
 
     @property
     def state(self) -> Path:
@@ -136,7 +146,8 @@ class SoraServer(Server):
             imap=self.imap_port,
             imaps=self.imaps_port,
             lmtp=self.lmtp_port,
-            pop3=self.pop3_port,
+            pop3=self._pop3_port,
+            pop3s=self.pop3s_port,
             jmap=self.jmap_port,
             metrics=self._metrics_port,
         )
@@ -154,9 +165,10 @@ class SoraServer(Server):
             self.stop()
             raise ServerUnavailable(f"cannot create sora's users: {error.stderr[-800:]}") from None
 
-    def add_filters(self, first: int, last: int) -> None:
-        """Store and activate the script, as ManageSieve does."""
-        self._run_account_program("add-filter", first, last)
+    def follow_guides(self) -> None:
+        """Activate the script, as ManageSieve does, and set the domain's quota."""
+        self._run_account_program("add-filter", 1, USER_COUNT)
+        self.run_command("quota", "set", "--domain", "example.org", "--storage", read_domain_quota())
 
     def _run_account_program(self, action: str, first: int, last: int) -> str:
         """Run `bench.servers.sora_accounts` in a process of its own; return its output."""

@@ -1,4 +1,4 @@
-"""Deliveries by LMTP: small and large messages, to users with and without filter scripts, and to many recipients."""
+"""Deliveries by LMTP: small and large messages, to one and to many recipients."""
 
 import itertools
 from collections.abc import Iterator, Sequence
@@ -8,7 +8,7 @@ from bench.measurement import Measurement
 from bench.messages import make_message
 from bench.scripts import make_delivery
 from bench.servers.server import make_address
-from bench.workloads.users import DELIVERY_USERS, FILTER_USERS
+from bench.workloads.users import DELIVERY_USERS
 
 SMALL, LARGE = 2_048, 30_720
 """Octets of a message."""
@@ -19,9 +19,7 @@ message_numbers = itertools.count(1_000_000)
 """No message is sent twice, because a server may store equal messages only once."""
 
 
-def deliver(
-    measurement: Measurement, *, octets: int, connection_count: int, users: Sequence[int] = DELIVERY_USERS
-) -> None:
+def deliver(measurement: Measurement, *, octets: int, connection_count: int) -> None:
     """Deliver messages to the users in turn, over connections that stay open.
 
     Each connection first delivers two messages that are not measured, so that all servers have started their processes.
@@ -30,25 +28,17 @@ def deliver(
     count = measurement.sizes.count_requests(_RATES[octets, connection_count > 1])
     messages = [make_message(next(message_numbers), octets) for _ in range(count)]
     first_messages = [make_message(next(message_numbers), octets) for _ in range(2 * connection_count)]
-    scripts = _make_scripts(first_messages, users)
+    scripts = _make_scripts(first_messages)
     measurement.prepare((connection, scripts) for connection in connections)
     measurement.wait_for_background_work()
-    scripts = _make_scripts(messages, users)
+    scripts = _make_scripts(messages)
     measurement.measure([(connection, scripts) for connection in connections])
 
 
-def _make_scripts(messages: Sequence[bytes], users: Sequence[int]) -> Iterator[ClientScript]:
+def _make_scripts(messages: Sequence[bytes]) -> Iterator[ClientScript]:
     """Yield a delivery of each message, to the users in turn."""
-    for message, user in zip(messages, itertools.cycle(users), strict=False):
+    for message, user in zip(messages, itertools.cycle(DELIVERY_USERS), strict=False):
         yield make_delivery(message, make_address(user))
-
-
-def deliver_filtered(measurement: Measurement) -> None:
-    """Deliver 30 KB over 32 connections to 8 users whose Sieve scripts have 20 rules."""
-    if "filters" not in measurement.server.prepared:
-        measurement.server.add_filters(FILTER_USERS[0], FILTER_USERS[-1])
-        measurement.server.prepared.add("filters")
-    deliver(measurement, octets=LARGE, connection_count=32, users=FILTER_USERS)
 
 
 def deliver_to_many(measurement: Measurement, *, octets: int = SMALL, connection_count: int = 8) -> None:

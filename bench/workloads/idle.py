@@ -72,11 +72,11 @@ def notify_listeners(measurement: Measurement, *, worker_count: int) -> None:
 
 
 def _open_idle_sessions(
-    measurement: Measurement, users: Sequence[int], *, tls: bool = False
+    measurement: Measurement, users: Sequence[int], *, tls: bool = True
 ) -> list[ScriptedConnection]:
     """Return IMAP connections in IDLE, one for each element of `users`."""
     address = measurement.server.imaps if tls else measurement.server.imap
-    connections = [measurement.add_connection(address, tls=tls) for _ in users]
+    connections = [measurement.add_connection(address) for _ in users]
     measurement.prepare(
         (connection, [[*make_login(make_address(user), "INBOX"), make_idle()[0]]])
         for user, connection in zip(users, connections, strict=True)

@@ -1,6 +1,6 @@
 """SEARCH, SORT and THREAD of the big mailbox: repeatedly, for the first time in a mailbox, and while mail arrives.
 
-The text of TEXT and BODY changes with each command, so that no server can answer these with an earlier result.
+The word changes with each command, so that no server can answer with an earlier result.
 """
 
 import itertools
@@ -12,7 +12,7 @@ import attrs
 
 from bench.driver import Step
 from bench.measurement import Measurement
-from bench.messages import DATE_INTERVAL, FIRST_DATE, NAMES, WORDS, make_message
+from bench.messages import DATE_INTERVAL, FIRST_DATE, NAMES, make_message
 from bench.scripts import make_append, make_command
 from bench.workloads.large_mailbox import INBOX_SIZE, copy_inbox
 from bench.workloads.users import BIG_MAILBOX_USER, LARGE_MAILBOX_USER
@@ -47,6 +47,11 @@ def _make_sent_since(number: int, message_count: int) -> str:
     return f"SEARCH SENTSINCE {_format_date(date)}"
 
 
+def _make_sender_search(number: int, _: int) -> str:
+    """Return a search for a sender's address. Only the first few hundred of them have written."""
+    return f"SEARCH FROM {NAMES[number % len(NAMES)].split()[0].lower()}.{number // len(NAMES)}@"
+
+
 def _make_since(number: int, _: int) -> str:
     """Return a search for all messages by the time of their delivery."""
     return f"SEARCH SINCE {_format_date(datetime.now(UTC) - timedelta(days=2 + number % 1000))}"
@@ -58,8 +63,8 @@ QUERIES: dict[str, SearchQuery] = {
     "search-body-found": SearchQuery(
         lambda number, message_count: f'SEARCH BODY " {7919 * number % message_count}"', uses_index=True
     ),
-    "search-from": SearchQuery(lambda number, _: f'SEARCH FROM "{NAMES[number % len(NAMES)].split()[1]}"'),
-    "search-subject": SearchQuery(lambda number, _: f"SEARCH SUBJECT {WORDS[number % len(WORDS)]}"),
+    "search-from": SearchQuery(_make_sender_search),
+    "search-subject": SearchQuery(lambda number, _: f'SEARCH SUBJECT "number {number}"'),
     "search-since": SearchQuery(_make_since),
     "search-sent": SearchQuery(_make_sent_since),
     "search-unseen": SearchQuery(lambda *_: "SEARCH UNSEEN"),

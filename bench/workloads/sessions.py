@@ -23,15 +23,13 @@ def _measure_sessions(
     address: tuple[str, int],
     users: Sequence[int],
     make_session: Callable[[int], ClientScript],
-    *,
-    tls: bool = False,
 ) -> None:
     """Measure sessions of several users at the same time, one after the other for each user."""
 
     def make_work(session_count: int) -> list[ConnectionScripts]:
         return [
             (
-                measurement.add_connection(address, reconnects=True, tls=tls),
+                measurement.add_connection(address, reconnects=True),
                 (make_session(user) for _ in range(session_count)),
             )
             for user in users
@@ -42,11 +40,10 @@ def _measure_sessions(
     measurement.measure(make_work(_SESSION_COUNT_MAX))
 
 
-def sign_in(measurement: Measurement, *, connection_count: int, tls: bool = False) -> None:
-    """Connect, sign in and leave, as users who have recently signed in. With TLS, each session has a full handshake."""
-    address = measurement.server.imaps if tls else measurement.server.imap
-    users = DELIVERY_USERS[:connection_count]
-    _measure_sessions(measurement, address, users, lambda user: make_login_session(make_address(user)), tls=tls)
+def sign_in(measurement: Measurement, *, connection_count: int) -> None:
+    """Connect, sign in and leave, as users who have recently signed in. Each session has a full TLS handshake."""
+    address, users = measurement.server.imaps, DELIVERY_USERS[:connection_count]
+    _measure_sessions(measurement, address, users, lambda user: make_login_session(make_address(user)))
 
 
 def synchronize_phones(measurement: Measurement) -> None:
@@ -54,7 +51,7 @@ def synchronize_phones(measurement: Measurement) -> None:
     measurement.fill_inboxes(PHONE_USERS, _PHONE_INBOX_SIZE)
     _measure_sessions(
         measurement,
-        measurement.server.imap,
+        measurement.server.imaps,
         PHONE_USERS,
         lambda user: make_phone_session(make_address(user), _PHONE_INBOX_SIZE, _chance),
     )
@@ -74,13 +71,13 @@ def synchronize_large_inbox(measurement: Measurement, *, message_count: int, con
     measurement.close_connections()
     _measure_sessions(
         measurement,
-        measurement.server.imap,
+        measurement.server.imaps,
         users,
         lambda user: make_phone_session(make_address(user), message_count, _chance),
     )
 
 
-def reconnect_phones(measurement: Measurement, *, tls: bool = False) -> None:
+def reconnect_phones(measurement: Measurement) -> None:
     """Reconnect as a phone does: select the inbox with QRESYNC, in which nothing is new, and start and end IDLE."""
     measurement.require_capability("QRESYNC")
     measurement.fill_inboxes(PHONE_USERS, _PHONE_INBOX_SIZE)
@@ -92,10 +89,9 @@ def reconnect_phones(measurement: Measurement, *, tls: bool = False) -> None:
     measurement.close_connections()
     _measure_sessions(
         measurement,
-        measurement.server.imaps if tls else measurement.server.imap,
+        measurement.server.imaps,
         PHONE_USERS,
         lambda user: make_reconnect_session(make_address(user), inbox_states[user]),
-        tls=tls,
     )
 
 
@@ -103,7 +99,7 @@ def fetch_with_pop3(
     measurement: Measurement, *, listings: Sequence[str], message_count: int = 0, connection_count: int = 8
 ) -> None:
     """Sign in to POP3, list the inbox with the given commands, fetch its first messages, and leave."""
-    address = measurement.server.pop3
+    address = measurement.server.pop3s
     measurement.fill_inboxes(PHONE_USERS, _PHONE_INBOX_SIZE)
     scripts = {
         user: make_pop3_session(make_address(user), *listings, message_count=message_count) for user in PHONE_USERS

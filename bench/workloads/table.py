@@ -10,7 +10,7 @@ from bench.servers.server import RestartCaches
 from bench.workloads.account_search import KINDS, search_account
 from bench.workloads.changes import append, copy_all, expunge_all, move_all, store_all, store_single_flags
 from bench.workloads.clicks import IMAP_KINDS, JMAP_KINDS, click_by_imap, click_by_jmap
-from bench.workloads.deliveries import LARGE, SMALL, deliver, deliver_filtered, deliver_to_many
+from bench.workloads.deliveries import LARGE, SMALL, deliver, deliver_to_many
 from bench.workloads.fetches import fetch_mailbox, fetch_new_mailbox, select_again, select_mailbox
 from bench.workloads.idle import hold_idle_sessions, notify_listeners
 from bench.workloads.large_mailbox import COMMANDS, run_on_large_mailbox
@@ -31,7 +31,6 @@ from bench.workloads.sessions import (
     synchronize_phones,
 )
 from bench.workloads.stored_size import measure_stored_size
-from bench.workloads.users import DELIVERY_USERS
 
 
 @attrs.frozen
@@ -68,17 +67,12 @@ WORKLOADS: dict[str, Workload] = {
         for octets in (SMALL, LARGE)
         for count in (1, 8, 32)
     },
-    "deliver-filtered": Workload("message", deliver_filtered),
-    "deliver-unfiltered": Workload(
-        "message", partial(deliver, octets=LARGE, connection_count=32, users=DELIVERY_USERS[:8])
-    ),
     "deliver-to-20": Workload("message", deliver_to_many),
     "deliver-to-20-2k-1": Workload("message", partial(deliver_to_many, connection_count=1)),
     "deliver-to-20-30k-8": Workload("message", partial(deliver_to_many, octets=LARGE)),
     "mixed": Workload("command", mix_reads_and_changes),
     "login": Workload("session", partial(sign_in, connection_count=16), includes_proxies=True),
     **{f"login-{count}": Workload("session", partial(sign_in, connection_count=count)) for count in (1, 8)},
-    "tls-login": Workload("session", partial(sign_in, connection_count=16, tls=True), includes_proxies=True),
     "phone": Workload("session", synchronize_phones),
     **{
         f"phone-{thousands}k-{count}": Workload(
@@ -87,7 +81,6 @@ WORKLOADS: dict[str, Workload] = {
         for thousands, count in _LARGE_PHONES
     },
     "reconnect": Workload("session", reconnect_phones, is_repeated=True),
-    "reconnect-tls": Workload("session", partial(reconnect_phones, tls=True), is_repeated=True),
     "pop3-fetch": Workload("session", partial(fetch_with_pop3, listings=["LIST"], message_count=100), is_repeated=True),
     "pop3-fetch-1": Workload(
         "session", partial(fetch_with_pop3, listings=["LIST"], message_count=100, connection_count=1), is_repeated=True

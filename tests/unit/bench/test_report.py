@@ -38,15 +38,15 @@ class ReportTests(unittest.SynchronousTestCase):
         return [cell.strip() for cell in table.splitlines()[row + 2].split("|")[1:-1]]
 
     def test_benchmark_report_shows_all_measurements_of_a_workload_in_one_row(self) -> None:
-        expected = ["append", "sora", "300", "4.00", "4.00", "1,000", "667", "333", "0", "1.50", "0.50", ""]
+        expected = ["append", "sora", "300", "4.00", "4.00", "1,000", "667", "333", "0", "1.50", "0.50", "", ""]
         self.assertEqual(self.read_cells(format_results(self.make_results()), 0), expected)
 
     def test_baseline_row_in_the_benchmark_table_has_no_ratio(self) -> None:
-        expected = ["", "dovecot", "200", "5.00", "5.00", "2,000", "", "", "0", "", "", ""]
+        expected = ["", "dovecot", "200", "5.00", "5.00", "2,000", "", "", "0", "", "", "", ""]
         self.assertEqual(self.read_cells(format_results(self.make_results()), 1), expected)
 
     def test_benchmark_table_shows_extra_figures_such_as_memory_in_a_remarks_column(self) -> None:
-        expected = ["idle", "sora", *[""] * 9, "12.5 KiB per session, 10.0 sessions"]
+        expected = ["idle", "sora", *[""] * 10, "12.5 KiB per session, 10.0 sessions"]
         self.assertEqual(self.read_cells(format_results(self.make_results()), 2), expected)
 
     def test_benchmark_json_uses_null_for_missing_figures(self) -> None:
@@ -77,8 +77,15 @@ class ReportTests(unittest.SynchronousTestCase):
         rates = {"store": 50, "append": 90, "copy": 300, "sort": 20_000}
         results = {name: self.make_rounds(sora=rate, dovecot=100) for name, rate in rates.items()}
         table = format_overview({**results, "size": self.make_rounds(sora=0, dovecot=0)}, ["sort"])
-        self.assertEqual(self.read_cells(table, 0)[1:], ["3", "1", "0.90", "0.50 store", "3.00 copy"])
-        self.assertEqual(self.read_cells(table, 1)[1:], ["1", "1", "200.00", "200.00 sort", "200.00 sort"])
+        self.assertEqual(self.read_cells(table, 0)[2:], ["3", "1", "0.90", "0.50 store", "3.00 copy"])
+        self.assertEqual(self.read_cells(table, 1)[2:], ["1", "1", "200.00", "200.00 sort", "200.00 sort"])
+
+    def test_benchmark_shows_the_ratio_to_the_syncing_dovecot_apart(self) -> None:
+        results = {"store": self.make_rounds(sora=100, dovecot=400, dovecot_fsync=50)}
+        self.assertEqual(self.read_cells(format_results(results), 0)[9::2], ["0.25", "2.00"])
+        self.assertEqual(self.read_cells(format_results(results), 2)[9:12], ["", "", ""])
+        rows = [self.read_cells(format_overview(results, []), row) for row in (0, 1)]
+        self.assertEqual([row[::4] for row in rows], [["the fastest Dovecot", "0.25"], ["mail_fsync = always", "2.00"]])
 
     def test_benchmark_report_shows_numbers_with_three_significant_digits(self) -> None:
         numbers = [format_number(value) for value in (12345.6, 123.4, 12.34, 0.01234, 0.0)]
