@@ -6,6 +6,7 @@ import sys
 import click
 
 from sora.admin.audit_rules import RECORDED_TEXT
+from sora.admin.command_group import import_quickly
 from sora.admin.invocation import MISUSED, REFUSED, Invocation, exit_refused, pass_invocation
 from sora.admin.parameters import dns_server_option, domain_callback
 from sora.admin.terminal import json_option, print_note
@@ -41,7 +42,9 @@ def doctor(
     The exit code is 1 if anything does not work; warnings do not count.
     """
     # These imports take most of a second, and `--help` does not need them.
-    from sora.admin.doctor.examination import CHECKS, run_checks
+    with import_quickly():
+        from sora.admin.doctor.examination import CHECKS, run_checks
+        from sora.admin.doctor.report import report_findings
 
     if unknown := [check for check in checks if check not in CHECKS]:
         raise click.BadParameter(f"{unknown[0]!r} is not one of {', '.join(CHECKS)}", param_hint="CHECK")
@@ -55,8 +58,6 @@ def doctor(
     if state.exists() and not os.access(state, os.X_OK):
         exit_refused(f"only root and the server's account may look into {state}: run this with sudo")
     if report or test_report:
-        from sora.admin.doctor.report import report_findings
-
         invocation.run_coroutine(
             lambda reactor: report_findings(invocation, reactor, dns_server=dns_server, is_test=test_report)
         )
