@@ -1,4 +1,9 @@
-"""The lookup of a cell: the cell directory decides which of the database's rows count."""
+"""Looks up addresses in an installation whose accounts are spread over several databases, called cells.
+
+A cell's database can be wrong about an account: after a restore, it may still have one that has moved to another cell.
+The cell directory, a database that all cells share, has a route for each account, which names its cell. So each lookup
+compares what this cell's database says with the route.
+"""
 
 import time
 from collections.abc import Collection, Sequence
@@ -43,10 +48,10 @@ def _make_elsewhere_row(address: str) -> RecipientRow:
 
 
 class CellLookup(LookupWrapper):
-    """An `AddressLookup` that believes a row only if the routes agree, and calls nothing of another cell unknown.
+    """An `AddressLookup` that finds only the accounts of its cell, but does not call those of other cells unknown.
 
-    The routes are in memory, so the usual lookup needs no round trip more. Without any route, the row counts,
-    unless the database was restored and has not been compared with the directory since.
+    The routes are in memory, so the usual lookup needs no further round trip. An account without a route counts as
+    being here, unless the database was restored and has not been compared with the directory since.
     """
 
     def __init__(self, stored: AddressLookup, membership: CellMembership, own_cell: OwnCell) -> None:

@@ -1,7 +1,13 @@
-"""What a database knows about its journal. `recovery/journal/snapshots.py` has the statements that read the rows.
+"""The database's own record of how far its changes are in the journal.
 
-Two tables have at most one row each. A snapshot for the journal locks `journal_position`, so everything that must not
-wait for one is in `journal_watch`.
+The journal is a copy of all changes in the object store, from which a lost database can be made again. It consists of
+numbered segments. This module keeps two tables about it, each with at most one row:
+
+* `journal_position` has the last segment that this database has stored. It is locked while the next one is read.
+* `journal_watch` has what must not wait for that lock, such as whether this database was compared with the journal,
+  and why it takes no mail.
+
+`recovery/journal/snapshots.py` reads the changed rows themselves.
 """
 
 # ruff: noqa: S608  the pieces are constants
