@@ -27,7 +27,6 @@ class HeaderFieldTests(TextPackCase):
         cache, edition = SearchColumnCache(self.store.messages), MailboxEdition(self.inbox, 1, 0)
         steps = [keys.TextCriterion(field, "tulip") for field in FIELDS]
         passes = self.enterContext(mock.patch.object(self.reader, "map_texts", wraps=self.reader.map_texts))
-        await cache.load_columns(edition, steps, [1])
         for count in (1, 2):
             mail = [f"{field.header}: tulip@example.org\r\n\r\n{count}\r\n".encode() for field in FIELDS]
             await self.add(self.inbox, mail, packed=True)
