@@ -26,7 +26,7 @@ LIMITED_INPUTS: Final = {
     "sora.protocols.imap.select_parse.find_vanished": "ranges are disjoint when they come from a command",
     "sora.protocols.imap.search_parse.format_threads": "each message occurs once",
     "sora.mail.searching.in_view.": "a search has a limited number of keys",
-    "sora.mail.searching.searcher.matches_whole_text": "a search has a limited number of keys, and has its own thread",
+    "sora.mail.searching.in_bodies.": "a search has a limited number of keys, and has its own process",
     "sora.core.mailbox.targets.MessageTargets.": "ranges are disjoint when they come from a command",
     "sora.core.mailbox.view.SessionView.": "runs of messages are disjoint when they come from a command",
     "sora.storage.postgres.schema.definitions.": "its input is sora's own functions",

@@ -43,7 +43,7 @@ from sora.core.text import fold_for_reader
 from sora.core.text_languages import ENGLISH, LanguageSet, collect_foreign_words, is_mixed_with_english
 from sora.core.word_patterns import WordPattern
 from sora.core.words import list_joined_numbers, list_words
-from sora.storage.packed_search import detect_row_languages, read_shown_text
+from sora.storage.text_matching import detect_row_languages, read_shown_text
 from sora.storage.text_packs import BodyTexts, TextSection, TextTable, decompress_section
 
 INDEX_FORMAT: Final = f"sora word index 8 of {' '.join(field.value for field in SHOWN_FIELDS)}"

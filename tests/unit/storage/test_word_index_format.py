@@ -13,7 +13,7 @@ from sora.core.text import fold_text
 from sora.core.word_patterns import SoughtWords, WordMatch, make_patterns, match_substring
 from sora.protocols.jmap.search_terms import make_term_criteria, split_terms
 from sora.storage import word_index
-from sora.storage.packed_search import make_reader_test
+from sora.storage.text_matching import make_text_test
 from sora.storage.text_packs import BodyTexts, TextSection, TextTable, compress_section, encode_fields
 from sora.storage.word_index import PackToIndex, WordIndex, build_word_index
 from tests.support.long import long_test
@@ -98,7 +98,7 @@ class WordIndexFormatTests(unittest.SynchronousTestCase):
             bodies = {id: make_body(make_text(chance, chance.randrange(60)), make_text(chance, 3)) for id in range(20)}
             index, table = self.open_index(index_bodies(bodies)), TextTable.from_texts(bodies)
             for step in dict.fromkeys(step for _ in range(80) for step in draw_criteria(chance)):
-                test = make_reader_test(step)
+                test = make_text_test(step)
                 expected = {body for body, row in table.rows.items() if test(table, row)}
                 self.assertEqual(find_bodies(index, step.shown_fields, step.needle, step.match), expected, (seed, step))
                 matches |= {step.match} if expected else set()

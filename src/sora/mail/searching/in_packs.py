@@ -27,7 +27,7 @@ from sora.mail.searching.word_indexing import WordIndexer, open_pack_index
 from sora.mail.texts.text_reader import TextReader
 from sora.storage.disk.text_cache import TextCache
 from sora.storage.interfaces.texts import TextGroup, TextPackObject, TextStore
-from sora.storage.packed_search import list_sections, make_reader_test
+from sora.storage.text_matching import list_sections, make_text_test
 from sora.storage.text_packs import TextTable
 from sora.storage.word_index import Sliced, WordIndex
 
@@ -297,7 +297,7 @@ def _scan_texts(
     """Add the answers of a pack's texts to `answers`. A step that is not in `candidates` tests every text."""
     cut = {body for body, row in table.rows.items() if not table.is_complete(row)}
     for step in steps:
-        test, matching = make_reader_test(step), set()
+        test, matching = make_text_test(step), set()
         for body in candidates.get(step, table.rows):
             if test(table, table.rows[body]):
                 matching.add(body)

@@ -31,7 +31,7 @@ class PossibleMatches:
     """An octet of 0 or 1 for each message."""
 
     def get_masks(self, view_uids: "array[int]") -> tuple[int, int]:
-        """Return the result as `in_view.match_messages` expects it: no certain matches, and the possible ones."""
+        """Return the result as `in_view.compute_masks` expects it: no certain matches, and the possible ones."""
         count = len(self.uids)
         if view_uids[:count] == self.uids:
             may = self.may + b"\1" * (len(view_uids) - count)

@@ -29,24 +29,22 @@ from sora.core.criteria import (
     make_exact,
     replace_ages,
 )
-from sora.core.errors import BodyUnavailable, NoSuchMailbox, TooCostly
+from sora.core.errors import NoSuchMailbox
 from sora.core.ids import AccountId, MailboxId, Uid
 from sora.core.mailbox.view import AnnouncedMessages, SessionView
 from sora.core.uidset import UidSet
 from sora.core.value import value
-from sora.mail.reading.message_reader import MessageReader, ReadMessage
 from sora.mail.reading.part_reader import BackgroundRunner, run_at_once
 from sora.mail.searching import in_view
 from sora.mail.searching.answers import SearchAnswerCache, SearchQuestion, is_lasting
 from sora.mail.searching.columns import MatchMasks, SearchColumnCache, find_column_name
-from sora.mail.searching.evaluate import MessageFacts, evaluate_criteria
+from sora.mail.searching.in_bodies import BodySearch
 from sora.mail.searching.in_packs import PackedTextSearch, StepMatches
 from sora.mail.searching.indexed import IndexedTextSearch
 from sora.mail.searching.shared_search_cache import MailboxEdition, SharedSearchCache
 from sora.mail.selected.mailbox_state_cache import MailboxStateCache, OpenMailbox
-from sora.mime.whole_text import decode_whole_text
 from sora.storage.interfaces.mail_store import BodyReader, MessageStore
-from sora.storage.interfaces.model import FetchWant, SearchResult
+from sora.storage.interfaces.model import SearchResult
 
 _MATCH_NOTHING: Final = (AndOperator(0), NotOperator())
 """Criteria that no message matches."""
@@ -99,8 +97,7 @@ class Searcher:
     ) -> None:
         """`shared_cache` has the results of other processes. `pause` gives other sessions a turn."""
         self._messages = messages
-        self._reader = MessageReader(messages, bodies)
-        self._background = background
+        self._bodies = BodySearch(messages, bodies, background)
         self._now = now
         self._pause = pause
         self._shared_cache = shared_cache or SharedSearchCache()
@@ -183,7 +180,7 @@ class Searcher:
                 found, undecided = (list(filter(wanted.__contains__, some)) for some in (found, undecided))
             uids = _merge_uids(uids, found)
         if undecided:
-            uids = _merge_uids(uids, await self._search_bodies(mailbox, view, resolved, undecided))
+            uids = _merge_uids(uids, await self._bodies.search(mailbox, view, resolved, undecided))
         if is_new and len(uids) >= _PAUSE_FROM and self._pause is not None:
             await self._pause()
         if question is not None and forget_count == self._answers.forget_count:
@@ -331,54 +328,6 @@ class Searcher:
         among = SearchCriteria((UidCriterion(UidSet(tuple((uid, uid) for uid in uids))),))
         return set(await self.search(mailbox, view, combine_criteria(among, criteria)))
 
-    async def _search_bodies(
-        self, mailbox: OpenMailbox, view: SessionView, criteria: SearchCriteria, undecided: list[int]
-    ) -> list[int]:
-        matching_uids = []
-        undecided = view.select_announced(undecided)
-        async for page in self._reader.read_pages(
-            mailbox.row.id,
-            undecided,
-            FetchWant.INTERNAL_DATE
-            | FetchWant.SAVE_DATE
-            | FetchWant.SIZE
-            | FetchWant.EMAIL
-            | FetchWant.THREAD
-            | FetchWant.BODY_REF,
-        ):
-            for message in page:
-                facts = self._collect_facts(view, message)
-                if isinstance(message.data, Exception):
-                    raise message.data
-                if message.data is None:
-                    raise BodyUnavailable("a message's bytes cannot be read now")
-                try:
-                    result = await self._background(matches_whole_text, message.data, criteria, facts)
-                except TooCostly:
-                    result = None
-                if result is None:
-                    raise BodyUnavailable("a message is too large to be searched completely")
-                if result:
-                    matching_uids.append(int(message.row.uid))
-        return matching_uids
-
-    def _collect_facts(self, view: SessionView, message: ReadMessage) -> MessageFacts:
-        """Return all facts about a message except its text."""
-        row = message.row
-        return MessageFacts(
-            uid=row.uid,
-            flags=view.flags(row.uid),
-            keywords=frozenset(word.lower() for word in view.keywords(row.uid)),
-            recent=view.is_recent(row.uid),
-            modseq=view.modseq(row.uid),
-            size=row.size,
-            internal_date=row.internal_date,
-            save_date=row.save_date,
-            email_id=row.email,
-            thread_id=row.thread,
-            trace=row.trace or b"",
-        )
-
 
 def _find_question(criteria: SearchCriteria) -> SearchQuestion | None:
     """Return what the result of a search is the lasting answer to: its only such criterion, or all of them."""
@@ -399,11 +348,6 @@ def _move_masks(searched: "array[int]", masks: MatchMasks, uids: "array[int]") -
     yes, no = masks[0], int.from_bytes(b"\1" * len(searched), "little") ^ masks[1]
     yes, no = (in_view.make_mask(uids, in_view.select_masked(searched, mask)) for mask in (yes, no))
     return yes, int.from_bytes(b"\1" * len(uids), "little") ^ no
-
-
-def matches_whole_text(data: bytes, criteria: SearchCriteria, facts: MessageFacts) -> bool | None:
-    """Return whether a message matches, using its complete text; `facts` has all else."""
-    return evaluate_criteria(criteria, attrs.evolve(facts, text=decode_whole_text(data)))
 
 
 def _merge_uids(some: list[int], more: list[int]) -> list[int]:

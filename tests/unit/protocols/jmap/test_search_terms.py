@@ -1,21 +1,31 @@
 """Which texts the terms of a search match."""
 
+from types import SimpleNamespace
+from typing import Any
+
 from twisted.trial import unittest
 
 from sora.core.criteria import SearchField
 from sora.core.text import fold_text
-from sora.mail.searching.evaluate import MessageFacts, evaluate_criteria
-from sora.mime.whole_text import WholeText
+from sora.mail.searching.in_view import compute_masks
 from sora.protocols.jmap.email_filters import parse_email_filter
 from sora.protocols.jmap.errors import MethodError
 from sora.protocols.jmap.limits import JmapLimits
 from sora.protocols.jmap.search_terms import make_term_criteria, split_terms
+from sora.storage.text_matching import make_text_test
+from sora.storage.text_packs import BodyTexts, TextTable, encode_text
 
 
-def is_found(typed: str, text: str, *, is_excluded: bool = False) -> bool | None:
+def is_found(typed: str, text: str, *, is_excluded: bool = False) -> bool:
     criteria = make_term_criteria(SearchField.BODY, split_terms(typed), is_excluded=is_excluded)
-    facts = MessageFacts(1, 0, frozenset(), False, 1, text=WholeText({}, "", fold_text(text), None))
-    return evaluate_criteria(criteria, facts)
+    table = TextTable.from_texts({0: BodyTexts(None, b"", b"", encode_text(fold_text(text)), is_complete=True)})
+    one_message: Any = SimpleNamespace(uids=[1])
+
+    def decide(step: Any) -> tuple[int, int]:
+        is_match = make_text_test(step)(table, 0)
+        return is_match, is_match
+
+    return bool(compute_masks(criteria, one_message, decide)[0])
 
 
 class SearchTermTests(unittest.SynchronousTestCase):

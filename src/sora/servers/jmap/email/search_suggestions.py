@@ -27,7 +27,7 @@ from sora.protocols.jmap.search_terms import make_term_criteria
 from sora.servers.jmap.calls.context import SEARCH, JmapContext, JmapMethod
 from sora.servers.jmap.calls.objects import read_as_given
 from sora.servers.jmap.email.email_matching import EmailFilterEvaluator
-from sora.storage.packed_search import read_shown_text
+from sora.storage.text_matching import read_shown_text
 from sora.storage.text_packs import TextTable
 
 _WRITTEN_WORD: Final = re.compile(r"(?>[^\W_]++[\u0300-\u036f]*+)++")

@@ -11,7 +11,7 @@ statement gets the results as sets of UIDs.
 import re
 import time
 from array import array
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from datetime import date, timedelta
 from functools import cached_property, partial
 from itertools import pairwise
@@ -23,18 +23,16 @@ from sora.core import limits
 from sora.core.errors import Busy, LimitReached, NoSuchMailbox
 from sora.core.flags import SEEN
 from sora.core.ids import AccountId, MailboxId, Uid
+from sora.core.uidset import find_runs
+from sora.core.value import value
 from sora.storage.interfaces.model import TRACE_FIELDS, SearchResult
-from sora.storage.packed_search import (
-    PackedMatches,
-    TextStep,
-    find_field_name,
-    list_searched_columns,
-    search_packed_texts,
-)
+from sora.storage.interfaces.texts import TextSource
 from sora.storage.postgres.connection.adapter import Rows
 from sora.storage.postgres.connection.statement import format_integers
 from sora.storage.postgres.rows import clean_text, read_numbers
 from sora.storage.postgres.sql_store import SqlStore
+from sora.storage.text_matching import TextStep, find_field_name, list_searched_columns, list_sections, make_text_test
+from sora.storage.text_packs import TextTable
 
 _SEARCH: Final = """
 SELECT b.id, found.uids, found.undecided
@@ -59,6 +57,21 @@ _OF_READER: Final = """
 _TRACE: Final = "trace_text(m.trace)"
 _SKIPPED: Final = 3
 """Characters from which on strpos is faster than LIKE."""
+_TESTS_AT_ONCE: Final = 16_384
+"""Messages times criteria in one portion. Collecting their results blocks the reactor for about 10 ms."""
+
+
+@value
+class PackedMatches:
+    """What the texts of some messages match. Sets of UIDs are given as runs."""
+
+    uids: list[int]
+    """The messages whose texts were read."""
+    complete: list[tuple[int, int]]
+    """Those whose texts no limit has cut."""
+    matching: dict[TextStep, list[tuple[int, int]]]
+    unread: list[int]
+    """The messages whose texts are in the database, or cannot be read now."""
 
 
 class _QueryBuilder:
@@ -276,6 +289,25 @@ def _read_result(row: tuple[Any, ...]) -> SearchResult:
     return SearchResult(uids=read_numbers(row[1], "I"), undecided=read_numbers(row[2], "I"))
 
 
+async def _search_packed_texts(
+    source: TextSource, mailbox: MailboxId, criteria: keys.SearchCriteria, uids: Sequence[int], deadline: float
+) -> AsyncIterator[PackedMatches]:
+    """Yield the matches of ascending UIDs in portions. Raises `LimitReached` at the `deadline` (monotonic)."""
+    steps = list(dict.fromkeys(step for step in criteria.steps if isinstance(step, TextStep)))
+    tests = [TextTable.is_complete, *map(make_text_test, steps)]
+    sections = list_sections(steps)
+    with_stored = any(map(keys.is_reader_step, steps))
+    size = max(_TESTS_AT_ONCE // len(tests), 1)
+    for start in range(0, len(uids), size):
+        portion = uids[start : start + size]
+        mapped = await source.map_texts(mailbox, portion, sections, *tests, deadline=deadline, with_stored=with_stored)
+        results = mapped.values
+        read = [uid for uid in portion if uid in results[0]]
+        complete, *matching = (find_runs([uid for uid in read if verdicts[uid]]) for verdicts in results)
+        unread = [uid for uid in portion if uid not in results[0]]
+        yield PackedMatches(read, complete, dict(zip(steps, matching, strict=True)), unread)
+
+
 class MessageSearcher(SqlStore):
     """The methods of `storage.interfaces.mail_store.MessageStore` that search."""
 
@@ -316,7 +348,7 @@ class MessageSearcher(SqlStore):
         if source is None or not result.undecided:
             return result
         uids, undecided = list(result.uids), []
-        async for packed in search_packed_texts(source, mailbox, criteria, result.undecided, deadline):
+        async for packed in _search_packed_texts(source, mailbox, criteria, result.undecided, deadline):
             undecided += packed.unread
             if packed.uids:
                 statement, parameters = compose(packed)

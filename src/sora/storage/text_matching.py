@@ -1,37 +1,22 @@
-"""Evaluates the text criteria of a search for messages whose texts are not in the database, and those of readers."""
+"""Decides whether the texts of a message match a criterion. Packs, the database and bodies supply the texts.
 
-from collections.abc import AsyncIterator, Callable, Sequence
+Two other places compare exact texts, because they are much faster there (docs/design/search.md): the cached columns of
+header fields, and SQL for texts that the database stores.
+"""
+
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from sora.core import criteria as keys
 from sora.core.card_text import has_cards
-from sora.core.ids import MailboxId
 from sora.core.text import fold_for_reader, list_unchanged_pieces, remove_unread, simplify_letters
 from sora.core.text_languages import ALL_LANGUAGES, LanguageSet, detect_languages
-from sora.core.uidset import find_runs
-from sora.core.value import value
-from sora.storage.interfaces.texts import TextSource
 from sora.storage.text_packs import TextSection, TextTable, encode_text
 
 TextStep = keys.TextCriterion | keys.HeaderCriterion
 
-_TESTS_AT_ONCE: Final = 16_384
-"""Messages times criteria in one portion. Collecting their results blocks the reactor for about 10 ms."""
 _PIECES_MAX: Final = 4
 """The pieces of a sought text by which most texts are excluded before they are folded."""
-
-
-@value
-class PackedMatches:
-    """What the texts of some messages match. Sets of UIDs are given as runs."""
-
-    uids: list[int]
-    """The messages whose texts were read."""
-    complete: list[tuple[int, int]]
-    """Those whose texts no limit has cut."""
-    matching: dict[TextStep, list[tuple[int, int]]]
-    unread: list[int]
-    """The messages whose texts are in the database, or cannot be read now."""
 
 
 def find_field_name(step: TextStep) -> str | None:
@@ -57,7 +42,7 @@ def detect_row_languages(table: TextTable, row: int) -> LanguageSet:
     return detect_languages(table.find_field(row, b"subject") or b"", table.get_value(row, "body_text"))
 
 
-def make_reader_test(step: keys.TextCriterion) -> Callable[[TextTable, int], bool]:
+def _make_reader_test(step: keys.TextCriterion) -> Callable[[TextTable, int], bool]:
     """Return a function that tells whether a reader sees the text of a criterion in a row."""
     fields = step.shown_fields
     pieces = list_unchanged_pieces(" ".join(step.list_required_texts()))[:_PIECES_MAX]
@@ -92,9 +77,10 @@ def list_sections(steps: Sequence[TextStep]) -> list[TextSection]:
     return [section for section in TextSection if columns & set(section.value)] or [TextSection.HEADERS]
 
 
-def _make_test(step: TextStep) -> Callable[[TextTable, int], bool]:
+def make_text_test(step: TextStep) -> Callable[[TextTable, int], bool]:
+    """Return a function that tells whether the texts in a row match. The table must have the `list_sections`."""
     if keys.is_reader_step(step):
-        return make_reader_test(step)
+        return _make_reader_test(step)
     needle, name = encode_text(step.needle), find_field_name(step)
     if name is not None:
         field = encode_text(name)
@@ -102,22 +88,3 @@ def _make_test(step: TextStep) -> Callable[[TextTable, int], bool]:
     if len(list_searched_columns(step)) == 1:
         return lambda table, row: table.contains(row, "body_text", needle)
     return lambda table, row: table.contains(row, "header_text", needle) or table.contains(row, "body_text", needle)
-
-
-async def search_packed_texts(
-    source: TextSource, mailbox: MailboxId, criteria: keys.SearchCriteria, uids: Sequence[int], deadline: float
-) -> AsyncIterator[PackedMatches]:
-    """Yield the matches of ascending UIDs in portions. Raises `LimitReached` at the `deadline` (monotonic)."""
-    steps = list(dict.fromkeys(step for step in criteria.steps if isinstance(step, TextStep)))
-    tests = [TextTable.is_complete, *map(_make_test, steps)]
-    sections = list_sections(steps)
-    with_stored = any(map(keys.is_reader_step, steps))
-    size = max(_TESTS_AT_ONCE // len(tests), 1)
-    for start in range(0, len(uids), size):
-        portion = uids[start : start + size]
-        mapped = await source.map_texts(mailbox, portion, sections, *tests, deadline=deadline, with_stored=with_stored)
-        results = mapped.values
-        read = [uid for uid in portion if uid in results[0]]
-        complete, *matching = (find_runs([uid for uid in read if verdicts[uid]]) for verdicts in results)
-        unread = [uid for uid in portion if uid not in results[0]]
-        yield PackedMatches(read, complete, dict(zip(steps, matching, strict=True)), unread)
