@@ -161,7 +161,7 @@ class OrderContract(StoreContract):
         found = await self.read_column("cc")
         self.assertEqual(list(found.uids), [1, 2, 3, 4])
         self.assertEqual(found.kinds, bytes((PRESENT, ABSENT, PARTLY_PRESENT, UNSURE)))
-        self.assertEqual(list(found.texts), ["zoë\nann", "", "cut", ""])
+        self.assertEqual([text.decode() for text in found.texts], ["zoë\nann", "", "cut", ""])
         self.assertEqual((await self.read_column("x")).kinds[:2], bytes((PRESENT, ABSENT)))
 
     async def test_database_returns_the_dates_or_sizes_of_all_messages_of_a_mailbox_in_one_call(self) -> None:
@@ -183,7 +183,7 @@ class OrderContract(StoreContract):
         await self.insert_numbered(2, sent_at=None, **dict.fromkeys(texts, ""))
         for key, text in zip(TEXT_KEYS, texts, strict=True):
             found = await self.read_column(key)
-            self.assertEqual((list(found.uids), list(found.texts)), ([1, 2], [f"{text} é", ""]), key)
+            self.assertEqual((list(found.uids), list(found.texts)), ([1, 2], [f"{text} é".encode(), b""]), key)
             self.assertEqual(found.kinds, bytes((PRESENT, PRESENT)))
             self.assertEqual(list((await self.read_column(key, after=2)).uids), [])
         moments = [int(at.timestamp()) * 1_000_000 for at in (NOON, NOON + timedelta(hours=2))]

@@ -43,7 +43,7 @@ class SecondNodeTests(PackJobCase):
         listed = await self.store.messages.fetch_columns(self.inbox, [2, 3], FetchWant.HEADER)
         self.assertEqual([header is None for header in listed.headers], [False, True])
         subjects = await self.store.messages.read_search_column(self.inbox, "subject", after=0, uid_max=2, limit=9)
-        self.assertEqual([text.strip() for text in subjects.texts], ["number 0", "number 1"])
+        self.assertEqual([text.strip() for text in subjects.texts], [b"number 0", b"number 1"])
 
     async def test_text_pack_omits_a_message_that_was_parsed_by_a_newer_version_of_sora(self) -> None:
         await self.add_uploaded(3)

@@ -47,13 +47,13 @@ class FieldColumn:
     """typecode `I`"""
     kinds: bytes
     """One octet for each message: ABSENT, PRESENT, UNSURE or PARTLY_PRESENT."""
-    texts: Sequence[str]
-    """Case-folded texts, empty where the field is absent."""
+    texts: Sequence[bytes]
+    """Case-folded texts in UTF-8, empty where the field is absent."""
 
     def make_sort_keys(self) -> Sequence[bytes]:
         """Return the sort key of each message."""
         # Texts contain no NUL, and converting them together is faster.
-        return make_collation_key("\0".join(self.texts)).split(b"\0") if self.texts else ()
+        return make_collation_key(b"\0".join(self.texts).decode()).split(b"\0") if self.texts else ()
 
 
 @attrs.define

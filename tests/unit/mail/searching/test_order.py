@@ -105,7 +105,7 @@ class OrdersTests(unittest.SynchronousTestCase):
 
     def test_sorting_by_two_keys_gives_the_right_order_across_several_batches_of_messages(self) -> None:
         uids = array("I", [1, 2]), array("I", [3])
-        texts = [FieldColumn(uids[0], b"yy", ["b", "a"]), FieldColumn(uids[1], b"y", ["a"])]
+        texts = [FieldColumn(uids[0], b"yy", [b"b", b"a"]), FieldColumn(uids[1], b"y", [b"a"])]
         numbers = [NumberValues(uids[0], [1, 2]), NumberValues(uids[1], [3])]
         found = order.sort_pages(array("I", [1, 2, 3]).tobytes(), (False, True), *texts, *numbers)
         self.assertEqual(list(array("I", found)), [3, 2, 1])

@@ -69,7 +69,8 @@ SELECT g.uids, g.bodies, coalesce(p.account_id <> {_ACCOUNT}, false), g.has_copi
                   FROM messages AS m LEFT JOIN LATERAL (
                        SELECT * FROM text_copies WHERE body_id = m.body_id AND account_id = {_ACCOUNT} OFFSET 0
                        ) AS c ON true
-                 WHERE m.mailbox_id = %(mailbox)s AND m.uid = ANY (%(uids)s::bigint[]) OFFSET 0) AS m
+                 WHERE m.mailbox_id = %(mailbox)s AND m.uid = ANY ((SELECT %(uids)s::bigint[])::bigint[])
+                OFFSET 0) AS m
          WHERE pack_id IS NOT NULL OR (SELECT b.summary IS NOT NULL FROM bodies AS b WHERE b.id = m.body_id)
          GROUP BY pack_id) AS g
   LEFT JOIN LATERAL (SELECT * FROM text_packs WHERE id = g.pack_id OFFSET 0) AS p ON true
