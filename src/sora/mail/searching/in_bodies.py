@@ -26,8 +26,8 @@ from sora.mime.parse import cut_header
 from sora.mime.whole_text import decode_whole_text
 from sora.storage.interfaces.mail_store import BodyReader, MessageStore
 from sora.storage.interfaces.model import FetchWant
-from sora.storage.text_matching import TextStep, find_field_name, make_text_test
-from sora.storage.text_packs import BodyTexts, TextTable, encode_texts
+from sora.storage.text_matching import TextStep, find_field_name, list_sections, make_text_test
+from sora.storage.text_packs import BodyTexts, TextSection, TextTable, encode_texts
 
 _TOO_COSTLY_MAX: Final = 10_000
 """Bodies that are remembered, so that not each search waits for a parsing process to reach its limit."""
@@ -107,6 +107,10 @@ class BodySearch:
 
 def match_whole_text(raw: bytes, steps: Sequence[TextStep]) -> list[bool | None]:
     """Return whether a body matches each criterion; None if only parts that no search reads could tell."""
+    header = cut_header(raw)
+    # The parts tell the charset of other octets in the header, and the language of the message.
+    if header.isascii() and all(map(_is_in_header, steps)) and TextSection.BODIES not in list_sections(steps):
+        raw = header
     return _match_texts(encode_texts(b"", decode_whole_text(raw)), steps)
 
 

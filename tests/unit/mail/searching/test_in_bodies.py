@@ -1,6 +1,7 @@
 """Searches in messages whose stored texts are cut."""
 
 import base64
+from functools import partial
 
 import attrs
 from twisted.internet.defer import fail
@@ -17,6 +18,7 @@ from sora.mail.searching.searcher import Searcher
 from sora.mime import whole_text
 from sora.mime.describe import make_description, make_minimal_description
 from sora.mime.parse import SHOWN_STRUCTURE
+from tests.budget.call_counting import count_calls
 from tests.contract.mail import message, new_body
 from tests.unit.mail.fixture import MailFixture
 
@@ -76,6 +78,17 @@ class BodySearchTests(unittest.SynchronousTestCase):
         raw = message(text="early latecomer")
         self.fixture.deliver(body=new_body(raw, body_text="early attached", text_complete=False))
         self.assertEqual(self.search(body("attached"), body("latecomer"), BOTH), [1])
+
+    def test_search_in_header_fields_does_not_parse_the_parts(self):
+        header, step = b"Subject: many\r\n", keys.TextCriterion(keys.SearchField.SUBJECT, "many")
+        few, many = (partial(in_bodies.match_whole_text, header + make_wide_message(n), [step]) for n in (1, 200))
+        self.assertEqual([few(), many()], [[True], [True]])
+        self.assertEqual(count_calls(many), count_calls(few))
+
+    def test_header_of_a_cut_message_is_read_in_the_charset_of_its_text(self):
+        part = b"--b\r\nContent-Type: text/plain; charset=koi8-r\r\n\r\ntext\r\n--b--\r\n"
+        raw = "Subject: привет\r\n".encode("koi8-r") + MULTIPART % b"b" + part
+        self.assertEqual(in_bodies.match_whole_text(raw, [keys.HeaderCriterion("subject", "привет")]), [True])
 
     def test_messages_are_searched_in_portions(self):
         self.patch(in_bodies, "_RESULTS_AT_ONCE", 4)
