@@ -12,6 +12,9 @@ from sora.storage.interfaces.accounts import CredentialKind, StoredCredentialHas
 
 PROTOCOLS: Final = ("imap", "pop3", "managesieve", "http", "smtp")
 """The protocols to which a credential can be restricted."""
+MASTER_JMAP_PROTOCOL: Final = "jmap"
+"""The protocol of a master's JMAP requests. Only a master that names it has it."""
+MASTER_PROTOCOLS: Final = (*PROTOCOLS, MASTER_JMAP_PROTOCOL)
 PAGE_PROTOCOL: Final = "browser"
 """Stands as the protocol for callers that also demand the account's second factor. Restrictions treat it as `http`."""
 _LOOPBACK: Final = ip_address("127.0.0.1")

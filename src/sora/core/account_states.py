@@ -50,7 +50,7 @@ class StateRules:
     description: str
     """Completes "the account …" in messages."""
     signs_in: bool = False
-    """Whether any password, token, certificate or master opens the account."""
+    """Whether any password, token, certificate or master opens the account. By JMAP, a master also opens a team."""
     takes_mail: bool = False
     """Whether mail to its addresses is accepted. An administrator can refuse that of a leaver."""
     runs_filters: bool = False

@@ -176,12 +176,21 @@ class SignedInCaller(AnonymousCaller):
         return self.holder.address
 
     @property
+    def is_master(self) -> bool:
+        """Whether a master has opened the account."""
+        return self.holder.master_sign_in is not None
+
+    @property
     def actor(self) -> Actor:
         """The caller, as changes of mailboxes and messages record it."""
-        return Actor(self.account, self.address, "http", self.holder.session)
+        master = self.holder.master_sign_in
+        return Actor(self.account, self.address if master is None else master.actor, "http", self.holder.session)
 
     async def confirm_sign_in(self) -> None:
         """Raise `AuthenticationFailed` if the sign-in has ended since it was checked. Whatever lasts calls this."""
+        if self.holder.master_sign_in is not None:
+            await self.services.gate.authenticator.confirm_sign_in(self.holder.master_sign_in)
+            return
         await self.services.sessions.confirm_holder(self.holder, peer=self.peer)
         verifier = self.services.gate.authenticator.tokens
         if (

@@ -30,7 +30,8 @@ from sora.auth.claims import parse_claim
 from sora.auth.networks import Network
 from sora.auth.sessions import TokenHolder, is_session_token, make_request_holder
 from sora.auth.tickets import LIFETIME as TICKET_LIFETIME
-from sora.core.errors import AuthenticationFailed, AuthorizationFailed, Temporary
+from sora.auth.usable_credentials import MASTER_JMAP_PROTOCOL
+from sora.core.errors import AuthenticationFailed, Temporary
 from sora.core.ids import AccountId
 from sora.core.limits import PARSED_INLINE_MAX
 from sora.protocols.jmap.arguments import write_moment
@@ -51,6 +52,7 @@ from sora.servers.http.server import RequestHandler
 from sora.servers.jmap.calls.blobs import choose_media_type, read_blob
 from sora.servers.jmap.calls.budget import SMALL_ANSWER_MAX
 from sora.servers.jmap.calls.context import JmapContext, JmapServices
+from sora.servers.jmap.calls.master_rights import MASTER_METHODS, MASTER_REFUSAL
 from sora.servers.jmap.calls.runner import MethodRunner
 from sora.servers.jmap.push.account_states import AccountFollower, StateListener
 from sora.servers.jmap.push.event_source import answer_events
@@ -76,6 +78,7 @@ T = TypeVar("T")
 PREFIXES: Final = ("/.well-known/jmap", "/jmap/")
 _RANGE: Final = re.compile(r"bytes=([0-9]{0,18})-([0-9]{0,18})", re.IGNORECASE)
 _NOT_SNIFFED: Final = (b"x-content-type-options", b"nosniff")
+_MASTER_CAPABILITIES: Final = frozenset(METHODS[name].capability for name in MASTER_METHODS)
 
 
 class JmapResponder:
@@ -150,6 +153,8 @@ class JmapResponder:
         path, _, query = request.uri.partition("?")
         ticket = parse_qs(query).get("ticket", [""])[0] if path == WEBSOCKET_PATH else ""
         user = await self._sign_in(request, ticket)
+        if user.is_master and not _is_open_to_masters(path):
+            raise RequestProblem(HTTPStatus.FORBIDDEN, MASTER_REFUSAL)
         set_client_requester(user.account)
         if path == WEBSOCKET_PATH:
             return self._open_websocket(request, user, has_ticket=bool(ticket))
@@ -250,6 +255,8 @@ class JmapResponder:
 
     async def _show_session(self, request: HttpRequestData, context: JmapContext) -> dict[str, Any]:
         base_url = find_base_url(request, secure=context.user.secure)
+        if context.user.is_master:
+            return show_session(context.user, self._services, base_url, _MASTER_CAPABILITIES)
         shared = await context.list_shared_accounts()
         web_push = self._services.web_push
         push_key = None if web_push is None else (await web_push.find_key()).public_key
@@ -339,7 +346,7 @@ class JmapResponder:
         else:
             name, password = _read_password(request.authorization)
             if parse_claim(name, "").master:
-                raise AuthorizationFailed("master users cannot sign in to JMAP")
+                sign_in_options["protocol"] = MASTER_JMAP_PROTOCOL
             gate.refuse_cleartext(visitor.peer, secure=visitor.secure)
             signing_in = gate.authenticator.sign_in(name, password, **sign_in_options)
             entered = await run_while_present(request.client, signing_in)
@@ -383,6 +390,11 @@ def _pop_pieces(*lists: list[bytes]) -> Iterator[bytes]:
 
 def _is_jmap(request: HttpRequestData) -> bool:
     return request.uri.startswith(PREFIXES)
+
+
+def _is_open_to_masters(path: str) -> bool:
+    paths = (SESSION_PATH, API_PATH, EVENTS_PATH, WEBSOCKET_PATH)
+    return path.removesuffix("/") in paths or path.startswith((UPLOAD_PATH, DOWNLOAD_PATH))
 
 
 def _make_timeout() -> Exception:

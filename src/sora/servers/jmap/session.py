@@ -128,14 +128,14 @@ def show_session(
     push_key: str | None = None,
 ) -> dict[str, Any]:
     """Return the session object; `push_key` is the public key for Web Push, None if that is off."""
+    names = sorted(capabilities)
     on_server: dict[str, dict[str, Any]] = {
         CORE: services.limits.to_json(),
-        SIEVE: {"implementation": "sora"},
+        **({SIEVE: {"implementation": "sora"}} if SIEVE in names else {}),
         WEBSOCKET: {"url": f"ws{base_url.removeprefix('http')}{WEBSOCKET_PATH}", "supportsPush": True},
-        TICKET: {"generationEndpoint": base_url + TICKET_PATH},
+        **({} if user.is_master else {TICKET: {"generationEndpoint": base_url + TICKET_PATH}}),
         **({} if push_key is None else {WEB_PUSH: {"applicationServerKey": push_key}}),
     }
-    names = sorted(capabilities)
     session = {
         "capabilities": {name: on_server.get(name, {}) for name in sorted({*names, *on_server})},
         "accounts": show_accounts(user, services, names, shared_accounts),

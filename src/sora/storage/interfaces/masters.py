@@ -17,7 +17,7 @@ class NewMaster:
     name: str
     hash: str = attrs.field(repr=False)
     protocols: tuple[str, ...] = ()
-    """The protocols with which the master may sign in, in lower case (`imap`). Empty: all protocols."""
+    """The protocols with which the master may sign in, in lower case (`imap`). Empty: all except `jmap`."""
     networks: tuple[IPv4Network | IPv6Network, ...] = ()
     """The networks from which the master may sign in. Empty: all networks."""
     domains: tuple[str, ...] = ()

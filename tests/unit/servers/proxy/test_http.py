@@ -18,6 +18,9 @@ class UserTests(unittest.SynchronousTestCase):
     def test_http_proxy_takes_the_user_from_the_basic_authorization_header(self) -> None:
         self.assertEqual(self.user(b"Basic " + b64encode(b"Ann@example.org:a:b")), "ann@example.org")
 
+    def test_http_proxy_routes_a_master_by_the_account_that_it_opens(self) -> None:
+        self.assertEqual(self.user(b"Basic " + b64encode(b"Ann@example.org*desk:a")), "ann@example.org")
+
     def test_http_proxy_extracts_an_empty_user_name_from_a_malformed_authorization_header(self) -> None:
         for value in (b"Basic %%%", b"Basic " + b64encode(b"\xff:x"), b"Basic", b"Bearer a.b.c"):
             self.assertEqual(self.user(value), "", value)

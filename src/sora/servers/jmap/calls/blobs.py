@@ -47,7 +47,7 @@ async def read_blob(context: JmapContext, blob_id: str) -> bytes | None:
     if source.upload:
         data = await _read_upload(context, source.upload)
     elif source.script:
-        data = await _read_script(context, source.script)
+        data = None if context.user.is_master else await _read_script(context, source.script)
     elif (message := await _find_message(context, source)) is None:
         return None
     elif not parts:

@@ -23,6 +23,7 @@ from sora.protocols.jmap.references import ReferenceResolver
 from sora.protocols.jmap.requests import JmapRequest, MethodCall, find_excess, find_long_texts
 from sora.servers.jmap.calls.context import JmapContext, JmapMethod
 from sora.servers.jmap.calls.error_mapping import make_method_error
+from sora.servers.jmap.calls.master_rights import MASTER_METHODS, MASTER_REFUSAL
 from sora.servers.jmap.calls.state_guard import guard_state
 
 _READING_VERBS: Final = frozenset(("get", "changes", "query", "queryChanges", "parse", "lookup", "validate", "echo"))
@@ -92,6 +93,8 @@ class MethodRunner:
         method = self._methods.get(call.name)
         if method is None or method.capability not in context.using:
             raise MethodError("unknownMethod")
+        if context.user.is_master and method.name not in MASTER_METHODS:
+            raise MethodError("forbidden", MASTER_REFUSAL)
         arguments = resolver.resolve(call.arguments)
         excess = call.excess or find_excess(call.name, arguments, context.services.limits)
         if excess is None and (referred := [name[1:] for name in call.arguments if name.startswith("#")]):

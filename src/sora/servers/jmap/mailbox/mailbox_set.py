@@ -329,6 +329,11 @@ def _read_boolean(value: Mapping[str, Any], name: str, *, default: bool = False)
 async def set_mailboxes(context: JmapContext, command: SetMailboxes) -> dict[str, Any]:
     """Answer Mailbox/set."""
     check_set(context, command)
+    if context.user.is_master and (
+        command.update or command.destroy or any(value.get(SHARE_WITH) for value in command.create.values())
+    ):
+        # Shares and filters depend on the names and roles of mailboxes.
+        raise MethodError("forbidden", "a master may create mailboxes, but not share, change or delete them")
     return await _MailboxSetter(context, command).run()
 
 

@@ -32,6 +32,7 @@ from sora.protocols.jmap.state_changes import States, choose_types, find_changed
 from sora.protocols.jmap.states import write_mailbox_state
 from sora.servers.http.change_stream import FeedSubscriptions, FollowingClient
 from sora.servers.jmap.calls.context import JmapContext, JmapServices, write_account_id
+from sora.servers.jmap.calls.master_rights import MASTER_STATE_TYPES
 from sora.servers.jmap.calls.objects import write_state
 from sora.servers.jmap.mailbox.mailboxes import make_known_mailboxes
 from sora.servers.jmap.settings.quotas import PresentQuotas, read_quotas
@@ -122,6 +123,9 @@ class AccountFollower:
         return text
 
     def _on_feed_event(self, event: FeedEvent) -> None:
+        if isinstance(event, FeedLost | ManyAccountsChanged):
+            for listener in list(self.listeners):
+                listener.recheck_master()
         match event:
             case FeedLost() | ObjectsChanged() | PushSubscribed():
                 self._are_objects_outdated = True
@@ -261,6 +265,11 @@ class StateListener(FollowingClient):
         # During this turn, the caches of sign-ins also hear of the change.
         self._services.clock.callLater(0, self._recheck_sign_in)
 
+    def recheck_master(self) -> None:
+        """If the client is a master, check whether it still exists and may open the account."""
+        if self._context.user.is_master:
+            self._services.clock.callLater(0, self._recheck_sign_in)
+
     def _recheck_sign_in(self) -> None:
         # After a reload of the configuration, only this code clears the sessions that this connection uses.
         self._services.sessions.forget_account(self.account)
@@ -291,11 +300,11 @@ class StateListener(FollowingClient):
         if _ACCESS in changed:
             # The next response to the client contains the session's new state.
             changed["Mailbox"] = states["Mailbox"]
-        return _choose_types(changed, types)
+        return self._choose_types(changed, types)
 
     def choose_states(self, types: frozenset[str] | None) -> States:
         """Return the present states of some types; None: of all types."""
-        return _choose_types(self._reported_states, types)
+        return self._choose_types(self._reported_states, types)
 
     @property
     def push_state(self) -> str:
@@ -304,7 +313,8 @@ class StateListener(FollowingClient):
         own = (self._reported_states[type] for type in _PUSH_STATE_TYPES if type in self._reported_states)
         return hashlib.blake2s("-".join([*own, *shared]).encode(), digest_size=12).hexdigest()
 
-
-def _choose_types(states: States, types: frozenset[str] | None) -> States:
-    """Return the states of some types; None: of all types."""
-    return choose_types({key: state for key, state in states.items() if key != _ACCESS}, types)
+    def _choose_types(self, states: States, types: frozenset[str] | None) -> States:
+        """Return the states of some types that the client may know; None: of all types."""
+        if self._context.user.is_master:
+            states = {key: state for key, state in states.items() if key in MASTER_STATE_TYPES}
+        return choose_types({key: state for key, state in states.items() if key != _ACCESS}, types)

@@ -30,7 +30,7 @@ class Identities(ObjectType):
 
     async def read_objects(self, context: JmapContext, ids: Sequence[str] | None) -> dict[str, JsonObject]:
         """Return identities, the primary address first: many clients take the first one."""
-        identities = await context.services.identities.list_identities(context.account)
+        identities = await context.list_identities()
         aliases = await context.services.domains.read_alias_domains()
         return {
             one.id: _show_identity(one) | {"aliasAddresses": _list_alias_addresses(one.address, aliases)}

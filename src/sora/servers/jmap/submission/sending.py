@@ -284,7 +284,7 @@ async def _check_not_repeated(
 async def find_identity(context: JmapContext, value: Mapping[str, Any]) -> StoredIdentity:
     """Return the identity that the property `identityId` names. Raises `SetError`."""
     [id] = context.resolve_ids([str(value.get("identityId"))])
-    for identity in await context.services.identities.list_identities(context.account):
+    for identity in await context.list_identities():
         if identity.id == id:
             return identity
     raise invalid_properties("there is no such identity", "identityId")
@@ -321,18 +321,15 @@ async def _make_envelope(
 
 
 async def find_sender_addresses(context: JmapContext, addresses: Iterable[str]) -> set[str]:
-    """Return the addresses that the account may send from. Its own names need no query."""
-    named = {
-        identity.address
-        for identity in await context.services.identities.list_identities(context.account)
-        if identity.is_own_address
-    }
+    """Return the addresses that the account may send from. A master may use only the account's own ones."""
+    named = {identity.address for identity in await context.list_identities() if identity.is_own_address}
     own, others = set[str](), set[str]()
     for address in addresses:
         # An asterisk stands for other addresses, and is no address itself.
         if not address.startswith(f"{CATCH_ALL}@"):
             (own if _find_name(address) in named else others).add(address)
-    return own | await find_own_addresses(context.services.accounts, context.account, others) if others else own
+    accounts, with_delegated = context.services.accounts, not context.user.is_master
+    return own | await find_own_addresses(accounts, context.account, others, with_delegated=with_delegated)
 
 
 def _find_name(address: str) -> str:

@@ -16,9 +16,11 @@ from tests.unit.servers.jmap.jmap_case import JmapTestCase, basic
 class Listener:
     """A client that listens."""
 
-    def __init__(self, test: JmapTestCase, query: str = "types=*&closeafter=no&ping=0", last: str = "") -> None:
+    def __init__(
+        self, test: JmapTestCase, query: str = "types=*&closeafter=no&ping=0", last: str = "", authorization: str = ""
+    ) -> None:
         self.protocol, self.transport = test.connect()
-        headers = {"Authorization": basic(), **({"Last-Event-ID": last} if last else {})}
+        headers = {"Authorization": authorization or basic(), **({"Last-Event-ID": last} if last else {})}
         self.protocol.dataReceived(request("GET", f"/jmap/events?{query}", key=None, headers=headers))
         head, _, body = bytes(self.transport.value()).partition(b"\r\n\r\n")
         self.status = int(head.split()[1])
