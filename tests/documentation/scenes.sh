@@ -700,6 +700,17 @@ start_trial() {
     wait_for grep -q 'Everything is stored here' /var/log/trial.log
 }
 
+# Each account must have filed its message, saved the attachment, and answered Ben.
+check_tickets() {
+    local account
+    for account in "$@"; do
+        wait_for grep "$account has a ticket" /var/log/receiver.log || { cat /var/log/receiver.log; return 1; }
+        .venv/bin/sora-admin messages search --email "$account" --mailbox Done | grep Broken || return 1
+        wait_for sh -c ".venv/bin/sora-admin messages search --email ben@example.org --from $account | grep 'Re: Broken'" || return 1
+    done
+    test "$(cat var/tickets/*/1-log.csv | grep -c 1,2)" = $# && stop_server receiver
+}
+
 start_receiver() {
     setsid .venv/bin/python receiver.py > /var/log/receiver.log 2>&1 < /dev/null &
     echo $! > /run/receiver.server

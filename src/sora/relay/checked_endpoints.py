@@ -8,13 +8,14 @@ from twisted.internet.defer import Deferred
 from twisted.internet.endpoints import HostnameEndpoint, wrapClientTLS
 from twisted.internet.error import ConnectError, DNSLookupError
 from twisted.internet.interfaces import IProtocolFactory, IStreamClientEndpoint
-from twisted.web.client import URI, BrowserLikePolicyForHTTPS
+from twisted.web.client import URI
 from twisted.web.iweb import IAgentEndpointFactory
 from zope.interface import implementer
 
 from sora import aio
 from sora.aio import Reactor
 from sora.protocols.jmap.web_push import PushDestinations
+from sora.web_client import CachedTlsPolicy, separate_lookups
 
 CONNECT_TIMEOUT: Final = 20.0
 """Seconds until a connection must be there."""
@@ -75,9 +76,9 @@ class CheckedEndpoints:
     """Connects to HTTPS services whose URLs come from users or from mail, unless they lead into our network."""
 
     def __init__(self, reactor: Reactor, destinations: PushDestinations) -> None:
-        self._reactor = reactor
+        self._reactor = separate_lookups(reactor)
         self._destinations = destinations
-        self._policy = BrowserLikePolicyForHTTPS()  # type: ignore[no-untyped-call]
+        self._policy = CachedTlsPolicy()
 
     def endpointForURI(self, uri: URI) -> Any:  # noqa: N802  Twisted calls it
         """Return the endpoint for a URL, always with TLS."""

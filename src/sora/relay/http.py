@@ -52,7 +52,7 @@ class MessagePoster:
             body_max=_ANSWER_MAX,
             persistent=True,
             endpoints=endpoints,
-            connectTimeout=connect_timeout or time_max,
+            connect_timeout=connect_timeout or time_max,
         )
 
     async def post(self, url: str, headers: dict[str, str], **body: Any) -> CarrierAccepted:

@@ -74,6 +74,8 @@ class DeletedMessage:
     deleted_by: str
     protocol: str
     session: str
+    hash: str
+    """The name of the body, as in the events of webhooks."""
 
 
 @attrs.frozen
@@ -138,6 +140,7 @@ async def read_deleted_messages(
             message.by.address,
             message.by.protocol,
             message.by.session,
+            message.hash.hex(),
         )
         for message in rows[:limit]
     )

@@ -51,6 +51,8 @@ class Summary:
     preview: str
     message_id: str | None
     in_reply_to: str | None
+    hash: str
+    """The name of the body, as in the events of webhooks."""
 
 
 def list_flags(opened: "NamedOpenMailbox", uid: int) -> tuple[str, ...]:
@@ -64,9 +66,11 @@ async def read_summaries(user: "MailReader", opened: "NamedOpenMailbox", uids: S
     """Return the summaries of messages in the order of `uids`, without deleted messages."""
     summaries: dict[int, Summary] = {}
     version, row = opened.mailbox.version, opened.mailbox.row
+    located = await user.services.messages.fetch(row.id, sorted(uids), FetchWant.BODY_REF) if uids else []
+    hashes = {message.uid: message.ref.hash for message in located if message.ref is not None}
     async for page in user.services.reader.read_columns(row.id, sorted(uids), _SUMMARY_WANT):
         for at, uid in enumerate(page.uids):
-            if version.index(uid) < 0:
+            if version.index(uid) < 0 or uid not in hashes:
                 continue
             header = envelope.parse_envelope(page.envelopes[at])
             summaries[uid] = Summary(
@@ -89,5 +93,6 @@ async def read_summaries(user: "MailReader", opened: "NamedOpenMailbox", uids: S
                 preview=page.previews[at].decode("utf-8", "replace"),
                 message_id=header.message_id,
                 in_reply_to=header.in_reply_to,
+                hash=hashes[uid].hex(),
             )
     return tuple(summaries[uid] for uid in uids if uid in summaries)

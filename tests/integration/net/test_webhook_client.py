@@ -47,7 +47,8 @@ class WebhookClientTests(unittest.TestCase):
         await aio.sleep(reactor, 0)
 
     async def post_event(self, url: str | None = None) -> str | None:
-        return await self.client.post_event(SimpleNamespace(url=url or self.sink.url, secrets=SECRETS[:2]), EVENT)
+        failure = await self.client.post_event(SimpleNamespace(url=url or self.sink.url, secrets=SECRETS[:2]), EVENT)
+        return failure and failure.text
 
     def answer_with(self, octets: bytes) -> None:
         self.sink.write_answer = lambda request: request.wfile.write(octets)
@@ -96,6 +97,25 @@ class WebhookClientTests(unittest.TestCase):
         self.sink.write_answer = answer_endlessly
         self.assertIsNone(await self.post_event())
 
+    async def test_status_200_is_a_success_whatever_follows_it(self) -> None:
+        self.patch(webhook_client, "_REST_TIMEOUT", 0.05)
+        for rest in (
+            b"Set-Cookie: n\xe4me=\xff\r\nContent-Length: 0\r\n\r\n",
+            b"X-Long: " + b"x" * 17_000 + b"\r\n\r\n",
+            b"X-Field: value\r\n" * 300,
+            b"no field\r\n\r\n",
+            b"Content-Length: 9\r\n\r\n",
+            b"",
+        ):
+            self.answer_with(b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\n" + rest)
+            self.assertIsNone(await self.post_event(), rest[:20])
+        self.assertEqual(len(self.sink.requests), 6)
+
+    async def test_failure_has_the_status_and_retry_after(self) -> None:
+        self.answer_with(b"HTTP/1.1 429 Slow Down\r\nRetry-After: 7\r\nContent-Length: 0\r\n\r\n")
+        failure = await self.client.post_event(SimpleNamespace(url=self.sink.url, secrets=SECRETS), EVENT)
+        self.assertEqual((failure.status, failure.retry_after), (429, 7.0))
+
     async def test_limit_of_header_lines_begins_anew_with_each_answer_of_a_kept_connection(self) -> None:
         self.answer_with(b"HTTP/1.1 204 No Content\r\n" + b"X-Field: value\r\n" * 100 + b"\r\n")
         self.assertEqual([await self.post_event() for _ in range(5)], [None] * 5)
@@ -103,7 +123,7 @@ class WebhookClientTests(unittest.TestCase):
     async def test_silent_receiver_is_given_up(self) -> None:
         self.patch(webhook_client, "REQUEST_TIMEOUT", 0.05)
         self.answer_with(b"")
-        self.assertEqual(await self.post_event(), "no complete answer in 0.05 seconds")
+        self.assertEqual(await self.post_event(), "no answer in 0.05 seconds")
 
     async def test_silent_name_server_holds_up_neither_another_receiver_nor_other_threads(self) -> None:
         look_up, answers, asked = socket._socket.getaddrinfo, threading.Event(), []
@@ -120,12 +140,12 @@ class WebhookClientTests(unittest.TestCase):
         clients = [WebhookClient(reactor) for _ in range(5)] * REQUESTS_AT_ONCE
         requests = [aio.start(client.post_event(receiver, EVENT)) for client in clients]
         try:
-            await poll_until(lambda: len(asked) == len(requests))
+            await poll_until(lambda: len(asked) == len(set(clients)))
             self.assertIsNone(await self.post_event())
-            self.assertEqual(await deferToThread(len, asked), len(requests))
+            self.assertEqual(await deferToThread(len, asked), len(set(clients)))
         finally:
             answers.set()
-        self.assertEqual(set(await aio.gather(requests)), {"the host name has no address"})
+        self.assertEqual({failure.text for failure in await aio.gather(requests)}, {"the host name has no address"})
 
     async def test_cancelled_request_is_no_failure_of_the_receiver(self) -> None:
         self.answer_with(b"")
@@ -157,6 +177,7 @@ class WebhookClientTests(unittest.TestCase):
         named, other = (self.enterContext(WebhookSink(host, context)) for host in ("127.0.0.1", "127.0.0.2"))
         self.assertEqual(await self.post_event(named.url), "TLS has failed: certificate verify failed")
         self.enterContext(mock.patch.dict(os.environ, SSL_CERT_FILE=str(file)))
+        self.client = WebhookClient(reactor)
         self.assertIn("TLS has failed", await self.post_event(other.url))
         self.assertIsNone(await self.post_event(named.url))
         self.assertEqual((len(named.requests), other.requests), (1, []))

@@ -21,7 +21,14 @@ class EventCase(InstallationCase):
         await self.store.messages.insert([new])
 
     def read_events(self) -> list[object]:
-        return self.sql("SELECT id, at, data, trace::text FROM webhook_events ORDER BY at")
+        """Return the events, each with the hash of the message that its JMAP ids name instead of these."""
+        return self.sql("""
+            SELECT e.id, at, data - 'jmap_account_id' - 'jmap_email_id', e.trace::text,
+                   (SELECT encode(y.hash, 'hex') FROM messages AS m JOIN bodies AS y ON y.id = m.body_id
+                      JOIN mailboxes AS b ON b.id = m.mailbox_id
+                     WHERE 'M' || m.email_id = data ->> 'jmap_email_id'
+                       AND 'A' || b.account_id = data ->> 'jmap_account_id')
+              FROM webhook_events AS e ORDER BY at""")
 
 
 @long_test

@@ -6,7 +6,7 @@ from typing import Any
 
 from twisted.internet import reactor
 
-from sora import aio
+from sora import aio, web_client
 from sora.config.secret import Secret
 from sora.config.storage import S3Section
 from sora.core.errors import ObjectsRemain, ObjectStoreUnavailable
@@ -504,7 +504,7 @@ class ClockAndEndpointTests(StoreCase):
 
     async def test_s3_client_falls_back_to_path_style_if_the_bucket_host_name_does_not_resolve(self) -> None:
         names = FakeResolver()
-        self.addCleanup(reactor.installNameResolver, reactor.installNameResolver(names))
+        self.patch(web_client, "GAIResolver", lambda *_: names)
         endpoint = self.server.endpoint.replace("127.0.0.1", "store.test")
         store = self.store(endpoint=endpoint, path_style=None, attempts_max=1)
         await store.put("a", DATA)
@@ -514,7 +514,7 @@ class ClockAndEndpointTests(StoreCase):
 
     async def test_s3_client_falls_back_to_path_style_urls_on_a_host_with_wildcard_dns(self) -> None:
         names = FakeResolver(".store.test")
-        self.addCleanup(reactor.installNameResolver, reactor.installNameResolver(names))
+        self.patch(web_client, "GAIResolver", lambda *_: names)
         endpoint = self.server.endpoint.replace("127.0.0.1", "s3.store.test")
         store = self.store(endpoint=endpoint, path_style=None, attempts_max=1)
         self.assertIsNone(await store.read_size("domain/a"))
@@ -524,7 +524,7 @@ class ClockAndEndpointTests(StoreCase):
 
     async def test_s3_client_reports_nosuchbucket_if_the_bucket_does_not_exist(self) -> None:
         names = FakeResolver(".store.test")
-        self.addCleanup(reactor.installNameResolver, reactor.installNameResolver(names))
+        self.patch(web_client, "GAIResolver", lambda *_: names)
         endpoint = self.server.endpoint.replace("127.0.0.1", "s3.store.test")
         store = self.store(endpoint=endpoint, path_style=None, bucket="other")
         for _ in range(2):
@@ -534,7 +534,7 @@ class ClockAndEndpointTests(StoreCase):
 
     async def test_s3_client_reports_unavailable_if_the_endpoint_name_does_not_resolve(self) -> None:
         names = FakeResolver()
-        self.addCleanup(reactor.installNameResolver, reactor.installNameResolver(names))
+        self.patch(web_client, "GAIResolver", lambda *_: names)
         store = self.store(endpoint="http://away.test", path_style=None, attempts_max=2)
         error = await self.refused(store.get("a"), ObjectStoreUnavailable)
         self.assertIn("name was not found", str(error))

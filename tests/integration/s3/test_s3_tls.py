@@ -8,6 +8,7 @@ from twisted.internet.protocol import Factory, Protocol
 from twisted.internet.ssl import PrivateCertificate
 from twisted.trial import unittest
 
+from sora import web_client
 from sora.config.secret import Secret
 from sora.config.storage import S3Section
 from sora.core.errors import ObjectStoreUnavailable, StoreInterrupted
@@ -73,7 +74,7 @@ class TlsTests(unittest.TestCase):
 
     async def test_s3_client_uses_path_style_urls_if_the_certificate_does_not_cover_the_bucket_host(self) -> None:
         server = self.serve("s3.store.test")
-        self.addCleanup(reactor.installNameResolver, reactor.installNameResolver(FakeResolver(".store.test")))
+        self.patch(web_client, "GAIResolver", lambda *_: FakeResolver(".store.test"))
         endpoint = server.endpoint.replace("localhost", "s3.store.test")
         store = self.store(server, endpoint=endpoint, path_style=None)
         await store.put("a", b"data")

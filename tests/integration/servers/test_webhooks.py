@@ -103,7 +103,7 @@ class AnnouncementTests(unittest.SynchronousTestCase):
         }
         self.assertEqual(delivered, delivered | expected | changed)
         schemas = self.call_api("GET", "/openapi.json")["components"]["schemas"]
-        self.assertCountEqual(delivered, schemas["MessageDeliveredData"]["required"])
+        self.assertCountEqual(delivered, schemas["MessageDeliveredData"]["properties"])
         self.assertCountEqual(changed, schemas["AccountChangedData"]["required"])
 
     def test_lmtp_http_and_the_command_announce_once_and_a_retry_does_not(self) -> None:

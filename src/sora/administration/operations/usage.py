@@ -1,20 +1,32 @@
 """Operations that list accounts with their usage, for billing and statistics."""
 
 from datetime import datetime
+from enum import Enum
 
 import attrs
 
 from sora.administration.caller import AdministrationCaller
-from sora.administration.cells import count_all_accounts, list_all_accounts
+from sora.administration.cells import count_all_accounts, list_domain_services
 from sora.administration.parameters import ADDRESS, DOMAIN, page_size
+from sora.core.account_states import AccountKind
 from sora.core.errors import NoSuchAccount
 from sora.rest.operation import OperationList, path, query
 from sora.rest.value_kinds import ValueRole, integer, text
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus
+from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
 
 OPERATIONS = OperationList()
 
 USAGE_MAX = 10_000
+
+
+class UsageKind(Enum):
+    """Whose usage a row has: a person's (also after leaving), a list's, a team's, or that of a domain's mailboxes."""
+
+    PERSON = "person"
+    LIST = "list"
+    TEAM = "team"
+    SHARED = "shared"
 
 
 @attrs.frozen
@@ -31,9 +43,19 @@ class AccountUsage:
     storage_used: int
     """Bytes of all messages."""
     created_at: datetime
+    permanent_id: str
+    kind: UsageKind
 
 
-def _make_usage_answer(row: AccountRow) -> AccountUsage:
+def _find_kind(row: AccountRow, *, is_list: bool) -> UsageKind:
+    if row.address.startswith(DOMAIN_OWNER_NAME):
+        return UsageKind.SHARED
+    if row.kind is AccountKind.TEAM:
+        return UsageKind.TEAM
+    return UsageKind.LIST if is_list else UsageKind.PERSON
+
+
+def _make_usage_answer(row: AccountRow, *, is_list: bool) -> AccountUsage:
     return AccountUsage(
         row.id,
         row.address,
@@ -43,6 +65,8 @@ def _make_usage_answer(row: AccountRow) -> AccountUsage:
         row.messages,
         row.size,
         row.created_at,
+        row.permanent_id,
+        _find_kind(row, is_list=is_list),
     )
 
 
@@ -55,9 +79,13 @@ class UsagePage:
 
 
 async def _read_page(caller: AdministrationCaller, after: str, limit: int, domain: str | None) -> UsagePage:
-    rows = await list_all_accounts(caller, after=after, limit=limit + 1, domain=domain)
-    page = rows[:limit]
-    return UsagePage(tuple(map(_make_usage_answer, page)), page[-1].address if len(rows) > len(page) else None)
+    found = []
+    for services in await list_domain_services(caller, domain):
+        rows = await services.store.accounts.list_accounts(after=after, limit=limit + 1, domain=domain)
+        labels = await services.store.accounts.read_labels([row.id for row in rows])
+        found += [_make_usage_answer(row, is_list=row.id in labels and labels[row.id].is_list) for row in rows]
+    page = sorted(found, key=lambda usage: usage.primary_email)[:limit]
+    return UsagePage(tuple(page), page[-1].primary_email if len(found) > len(page) else None)
 
 
 @attrs.frozen

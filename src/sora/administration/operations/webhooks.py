@@ -58,6 +58,9 @@ class MessageDeliveredData:
     message_id: str | None
     sender: str
     recipient: str
+    jmap_account_id: str | None = None
+    jmap_email_id: str | None = None
+    """With `jmap_account_id`, the message for JMAP. Null if a restore has not brought it back."""
 
 
 EVENTS: Final[dict[str, type]] = {
@@ -270,7 +273,7 @@ async def test_webhook(caller: AdministrationCaller, command: OneWebhook) -> Web
     event = WebhookEvent(str(uuid4()), WebhookEventType.ACCOUNT_CHANGED.value, caller.current_time, data)
     client = WebhookClient(cast("Reactor", caller.services.clock))
     try:
-        error = await client.post_event(receiver, event)
+        failure = await client.post_event(receiver, event)
     finally:
         await client.close()
-    return WebhookTestResult(error is None, error)
+    return WebhookTestResult(failure is None, None if failure is None else failure.text)

@@ -42,6 +42,10 @@ class WebhookReceiver:
     """The time since the last failed request."""
     due_in: float | None
     """The time until its next event is due, or a negative one; None if no event waits."""
+    held_for: float
+    """The rest of the pause that it has asked for; at most 0 if there is none."""
+    waits_since: datetime
+    """None of its events is due earlier, except one whose transaction has taken unusually long."""
 
 
 @attrs.frozen(kw_only=True)
@@ -76,6 +80,8 @@ class WebhookRetry(NamedTuple):
     attempts: int
     pause: float
     error: str
+    hold: float = 0.0
+    """The time for which the receiver gets no request at all."""
 
 
 class WebhookStore(Protocol):
@@ -101,25 +107,33 @@ class WebhookStore(Protocol):
         A receiver without another domain loses its types, so it gets only the events that already wait.
         """
 
-    def list_receivers(self) -> "Deferred[list[WebhookReceiver]]":
-        """Return all receivers, ascending by name."""
+    def list_receivers(self, earlier: Collection[WebhookReceiver] = ()) -> "Deferred[list[WebhookReceiver]]":
+        """Return all receivers, ascending by name. Events before an `earlier` result's `waits_since` are ignored."""
 
     def measure_backlogs(self) -> "Deferred[dict[str, WebhookBacklog]]":
         """Return the backlog of each receiver by its name. This reads all waiting events."""
 
-    def list_due_events(self, receiver: str, taken: Collection[str], limit: int) -> "Deferred[list[WebhookEvent]]":
-        """Return the events that have been due for the longest time, except those whose ids are `taken`."""
+    def list_due_events(
+        self, receiver: WebhookReceiver, taken: Collection[str], limit: int, refused: Sequence[str] = ()
+    ) -> "Deferred[list[WebhookEvent]]":
+        """Return the events that have been due for the longest time, except those whose ids are `taken`.
 
-    def choose_probe(self, receiver: str) -> "Deferred[list[WebhookEvent]]":
-        """Return at most one due event: if possible, one from after the receiver's last failure."""
+        Those come first that have least in common with the `refused` events, whose latest failure is the last.
+        """
+
+    def choose_probe(self, receiver: WebhookReceiver, refused: Sequence[str]) -> "Deferred[list[WebhookEvent]]":
+        """Return at most one due event: in turn the newest untried one, and the first of `list_due_events`."""
 
     def record_outcomes(
         self, receiver: str, sent: Sequence[str], retries: Sequence[WebhookRetry], failures: int
     ) -> "Deferred[None]":
         """Delete the `sent` events, postpone the others, and set the receiver's failures in a row."""
 
+    def release_events(self, receiver: str, ids: Collection[str] | None) -> "Deferred[None]":
+        """Make some postponed events of a receiver due now; None: all."""
+
     def correct_due_times(self) -> "Deferred[None]":
-        """Make those events due that a wrong clock has postponed for more than `RETRY_PAUSE_MAX`."""
+        """End the pauses that a wrong clock has made longer than `RETRY_PAUSE_MAX`."""
 
     def has_events_older_than(self, age: float) -> "Deferred[bool]":
         """Tell whether `drop_events` would find something."""

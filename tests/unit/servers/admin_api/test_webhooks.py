@@ -3,6 +3,7 @@
 import json
 from typing import Any
 
+from sora.core.account_states import AccountKind
 from tests.unit.servers.admin_api.api_case import ApiTestCase
 
 URL = "https://user:hidden@crm.example:8443/hidden?token=hidden"
@@ -28,6 +29,33 @@ class WebhookApiCase(ApiTestCase):
 
     def take_events(self) -> list[str]:
         return sorted(" ".join(row) for row in self.store.sql(_TAKE_EVENTS))
+
+
+class IntegrationTests(WebhookApiCase):
+    def test_list_of_messages_has_the_hash_that_fetches_each(self) -> None:
+        self.create_account()
+        self.deliver(ANN)
+        [listed] = self.call_ok("GET", f"/accounts/{ANN}/messages")["messages"]
+        self.assertIn(b"Subject: one", self.call("GET", f"/accounts/{ANN}/bodies/{listed['hash']}/content").body)
+
+    def test_former_address_reads_mail_after_a_rename_of_its_domain_and_changes_nothing(self) -> None:
+        self.create_account()
+        self.deliver(ANN)
+        self.call_ok("POST", "/domains/example.org/rename", {"main_domain": "example.net"})
+        self.create_account(BO)
+        self.assertEqual(self.call_ok("GET", f"/accounts/{ANN}/messages")["total"], 1)
+        self.refused(404, "DELETE", f"/accounts/{ANN}")
+        answer = self.call("GET", f"/accounts/{ANN}/messages", key=self.key("shop", domain="shop.example"))
+        self.assertIn(answer.status, (403, 404))
+
+    def test_usage_has_permanent_ids_and_tells_people_lists_and_teams_apart(self) -> None:
+        self.create_account()
+        team = self.successResultOf(self.store.accounts.create("support@example.org", None, []))
+        self.successResultOf(self.store.accounts.set_kind(team, AccountKind.TEAM))
+        self.call_ok("PUT", "/forwards/all@example.org", {"to": [ANN]})
+        rows = self.call_ok("GET", "/usage/accounts")["accounts"]
+        self.assertEqual([row["kind"] for row in rows], ["list", "person", "team"])
+        self.assertEqual(rows[1]["permanent_id"], self.call_ok("GET", f"/accounts/{ANN}")["permanent_id"])
 
 
 class ReceiverTests(WebhookApiCase):

@@ -40,7 +40,7 @@ WITH changed AS (
            is_paused = coalesce(%(is_paused)s::boolean, is_paused)
      WHERE name = %(name)s RETURNING id
 ), forgiven AS (
-    UPDATE webhook_failures SET failures = 0 WHERE webhook_id = (TABLE changed)
+    UPDATE webhook_failures SET failures = 0, held_until = NULL WHERE webhook_id = (TABLE changed)
 ), due AS (
     UPDATE webhook_events SET next_at = now() WHERE webhook_id = (TABLE changed) AND next_at > now()
 )
@@ -57,13 +57,18 @@ UPDATE webhooks SET domains = array_remove(domains, %(domain)s::text),
                     types = CASE WHEN %(domain)s::text = ALL (domains) THEN '{}' ELSE types END
  WHERE %(domain)s::text = ANY (domains) RETURNING name
 """)
-# `abs`, because the clock may have been set back.
+# `abs`, because the clock may have been set back. An event has the time at which its transaction began.
 _LIST: Final = SqlStatement("""
 SELECT id::text, name, url, array_remove(ARRAY[secret, CASE WHEN former_until > now() THEN former_secret END], NULL),
        types, domains, is_paused, coalesce(failures, 0),
        coalesce(abs(extract(epoch FROM now() - failed_at)), 0)::float8,
-       extract(epoch FROM find_next_webhook_time(id) - now())::float8
-  FROM webhooks LEFT JOIN webhook_failures ON webhook_id = id ORDER BY name
+       extract(epoch FROM next_at - now())::float8, coalesce(extract(epoch FROM held_until - now()), 0)::float8,
+       least(next_at, now() - interval '5 seconds')
+  FROM webhooks LEFT JOIN webhook_failures ON webhook_id = id
+  LEFT JOIN unnest(%(ids)s::text[]::uuid[], %(times)s::text[]::timestamptz[]) AS earlier (receiver, since)
+         ON receiver = id,
+       find_next_webhook_time(id, least(coalesce(since, '-infinity'), now() - interval '5 seconds')) AS next_at
+ ORDER BY name
 """)
 _MEASURE: Final = SqlStatement("""
 SELECT name, coalesce(waiting, 0), greatest(extract(epoch FROM now() - oldest), 0)::float8, last_error, failed_at,
@@ -73,20 +78,31 @@ SELECT name, coalesce(waiting, 0), greatest(extract(epoch FROM now() - oldest), 
          ON e.webhook_id = id
 """)
 _SELECT_EVENTS: Final = "SELECT id::text, type, at, data::text, trace, attempts FROM"
-_DUE: Final = SqlStatement(
-    f"{_SELECT_EVENTS} list_due_webhook_events(%(receiver)s::text::uuid, %(taken)s::text[]::uuid[], %(limit)s)"
+_DUE: Final = SqlStatement(f"""
+{_SELECT_EVENTS} rank_webhook_events(%(receiver)s::text::uuid, %(taken)s::text[]::uuid[], %(limit)s, %(since)s,
+                                     %(refused)s::text[]::uuid[])
+""")
+_PROBE: Final = SqlStatement(
+    f"{_SELECT_EVENTS} choose_webhook_probe(%(receiver)s::text::uuid, %(since)s, %(refused)s::text[]::uuid[])"
 )
-_PROBE: Final = SqlStatement(f"{_SELECT_EVENTS} choose_webhook_probe(%(receiver)s::text::uuid)")
 _RECORD: Final = SqlStatement("""
 SELECT record_webhook_outcomes(%(receiver)s::text::uuid, %(sent)s::text[]::uuid[], %(failed)s::text[]::uuid[],
-                               %(counts)s::integer[], %(pauses)s::float8[], %(failures)s, %(error)s::text)::text
+                               %(counts)s::integer[], %(pauses)s::float8[], %(failures)s, %(error)s::text,
+                               %(hold)s::float8)::text
 """)
 # These are not prepared, so that each is planned for the table's present size.
 _DELETE_SOME: Final = """
 DELETE FROM webhook_events WHERE id = ANY (ARRAY(SELECT id FROM webhook_events WHERE webhook_id = %(id)s LIMIT 5000))
 RETURNING 1
 """
+_RELEASE: Final = """
+UPDATE webhook_events SET next_at = now()
+ WHERE webhook_id = %(receiver)s AND next_at > now() AND coalesce(id = ANY (%(ids)s::text[]::uuid[]), true)
+"""
 _CORRECT_TIMES: Final = f"""
+WITH holds AS (
+    UPDATE webhook_failures SET held_until = NULL WHERE held_until > now() + make_interval(secs => {RETRY_PAUSE_MAX})
+)
 UPDATE webhook_events SET next_at = now()
  WHERE webhook_id = ANY (ARRAY(SELECT id FROM webhooks)) AND next_at > now() + make_interval(secs => {RETRY_PAUSE_MAX})
 """
@@ -148,22 +164,28 @@ class PostgresWebhooks(SqlStore):
         return sorted(name for (name,) in await self._database.change(_WITHDRAW, {"domain": domain}, mailboxes=()))
 
     @returns_deferred
-    async def list_receivers(self) -> list[WebhookReceiver]:
-        return [make_value(WebhookReceiver, row) for row in await self._database.fetch(_LIST)]
+    async def list_receivers(self, earlier: Collection[WebhookReceiver] = ()) -> list[WebhookReceiver]:
+        values = {"ids": [one.id for one in earlier], "times": [one.waits_since.isoformat() for one in earlier]}
+        return [make_value(WebhookReceiver, row) for row in await self._database.fetch(_LIST, values)]
 
     @returns_deferred
     async def measure_backlogs(self) -> dict[str, WebhookBacklog]:
         return {name: make_value(WebhookBacklog, row) for name, *row in await self._database.fetch(_MEASURE)}
 
     @returns_deferred
-    async def list_due_events(self, receiver: str, taken: Collection[str], limit: int) -> list[WebhookEvent]:
-        return await self._fetch_events(_DUE, {"receiver": receiver, "taken": list(taken), "limit": limit})
+    async def list_due_events(
+        self, receiver: WebhookReceiver, taken: Collection[str], limit: int, refused: Sequence[str] = ()
+    ) -> list[WebhookEvent]:
+        return await self._fetch_events(_DUE, receiver, refused=list(refused), taken=list(taken), limit=limit)
 
     @returns_deferred
-    async def choose_probe(self, receiver: str) -> list[WebhookEvent]:
-        return await self._fetch_events(_PROBE, {"receiver": receiver})
+    async def choose_probe(self, receiver: WebhookReceiver, refused: Sequence[str]) -> list[WebhookEvent]:
+        return await self._fetch_events(_PROBE, receiver, refused=list(refused))
 
-    async def _fetch_events(self, statement: SqlStatement, values: dict[str, Any]) -> list[WebhookEvent]:
+    async def _fetch_events(
+        self, statement: SqlStatement, receiver: WebhookReceiver, **values: Any
+    ) -> list[WebhookEvent]:
+        values |= {"receiver": receiver.id, "since": receiver.waits_since}
         return [
             WebhookEvent(id, type, at, json.loads(data), bytes(trace), attempts)
             for id, type, at, data, trace, attempts in await self._database.fetch(statement, values)
@@ -181,8 +203,14 @@ class PostgresWebhooks(SqlStore):
             "pauses": [retry.pause for retry in retries],
             "failures": failures,
             "error": retries[-1].error if retries else None,
+            "hold": max((retry.hold for retry in retries), default=0.0),
         }
         await self._database.change(_RECORD, values, mailboxes=())
+
+    @returns_deferred
+    async def release_events(self, receiver: str, ids: Collection[str] | None) -> None:
+        values = {"receiver": receiver, "ids": None if ids is None else list(ids)}
+        await self._database.change(_RELEASE, values, mailboxes=())
 
     @returns_deferred
     async def correct_due_times(self) -> None:
