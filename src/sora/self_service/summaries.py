@@ -67,7 +67,7 @@ async def read_summaries(user: "MailReader", opened: "NamedOpenMailbox", uids: S
     summaries: dict[int, Summary] = {}
     version, row = opened.mailbox.version, opened.mailbox.row
     located = await user.services.messages.fetch(row.id, sorted(uids), FetchWant.BODY_REF) if uids else []
-    hashes = {message.uid: message.ref.hash for message in located if message.ref is not None}
+    hashes: dict[int, bytes] = {message.uid: message.ref.hash for message in located if message.ref is not None}
     async for page in user.services.reader.read_columns(row.id, sorted(uids), _SUMMARY_WANT):
         for at, uid in enumerate(page.uids):
             if version.index(uid) < 0 or uid not in hashes:

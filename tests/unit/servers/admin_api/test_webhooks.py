@@ -52,7 +52,7 @@ class IntegrationTests(WebhookApiCase):
         self.create_account()
         team = self.successResultOf(self.store.accounts.create("support@example.org", None, []))
         self.successResultOf(self.store.accounts.set_kind(team, AccountKind.TEAM))
-        self.call_ok("PUT", "/forwards/all@example.org", {"to": [ANN]})
+        self.call_ok("PUT", "/forwards/all@example.org", {"targets": [ANN]})
         rows = self.call_ok("GET", "/usage/accounts")["accounts"]
         self.assertEqual([row["kind"] for row in rows], ["list", "person", "team"])
         self.assertEqual(rows[1]["permanent_id"], self.call_ok("GET", f"/accounts/{ANN}")["permanent_id"])
