@@ -50,6 +50,8 @@ class SignInRefused:
     reason: str
     lock_notice: str = ""
     """The answer to a locked person whose credentials are right."""
+    is_master_verified: bool = False
+    """Whether a master's password is right, and only the account that it wants cannot be opened."""
 
 
 class SignInReception:
@@ -83,8 +85,9 @@ class SignInReception:
                 verdict.reason if isinstance(verdict, SignInRefused) else "blocked during the check"
             )
         if isinstance(verdict, SignInRefused):
-            # The devices of a locked office must not get its network blocked.
-            if not verdict.lock_notice:
+            # The devices of a locked office must not get its network blocked, and a closed account must not delay a
+            # master's work in the others.
+            if not (verdict.lock_notice or verdict.is_master_verified):
                 self.count_failure(attempt)
             self.log.info(
                 "sign-in refused: {why}; name {name}, peer {peer}, {protocol} {mechanism}",

@@ -138,3 +138,23 @@ class MasterTests(LoginTestCase):
         self.successResultOf(self.sign_in())
         self.clock.advance(10)
         self.successResultOf(waiting)
+
+    def test_right_password_for_accounts_that_cannot_be_opened_does_not_delay_the_master(self) -> None:
+        self.authenticator = self.make(self.throttle)
+        self.add_master("foreign", domains=("example.net",))
+        self.successResultOf(self.store.accounts.set_status(self.account, AccountStatus.SUSPENDED))
+        for login in (MASTERED, "nobody@example.org*admin", f"{USER}*foreign") * 10:
+            self.failureResultOf(self.open(login), AuthenticationFailed)
+        self.successResultOf(self.store.accounts.set_status(self.account, AccountStatus.ACTIVE))
+        self.successResultOf(self.open())
+
+    def test_wrong_password_for_an_unknown_account_delays_the_master(self) -> None:
+        self.authenticator = self.make(self.throttle)
+        for number in range(4):
+            guessing = self.open("nobody@example.org*admin", f"guess{number}")
+            self.clock.advance(10)
+            self.failureResultOf(guessing, AuthenticationFailed)
+        waiting = self.open()
+        self.assertNoResult(waiting)
+        self.clock.advance(10)
+        self.successResultOf(waiting)
