@@ -4,6 +4,7 @@ import re
 from ipaddress import ip_network
 from typing import Any
 
+from twisted.logger import capturedLogs
 from wsproto.events import CloseConnection
 
 from sora.core.account_states import AccountKind
@@ -216,6 +217,20 @@ class WorkTests(MasterTestCase):
         self.submit(onSuccessUpdateEmail={"#k": {"mailboxIds": {done: True}}})
         self.assertIn((ANN, TO), [(mail.sender, mail.recipient) for mail in self.queue()])
         self.assertEqual(len(self.emails(filter={"inMailbox": done})), 1)
+
+    def test_log_names_the_master_that_sends(self) -> None:
+        self.become_master()
+        with capturedLogs() as lines:
+            self.submit()
+        self.assertEqual([line["address"] for line in lines if line.get("event") == "mail-submitted"], [f"{ANN}*desk"])
+
+    def test_master_creates_no_mailbox_of_the_domain_or_of_another_account(self) -> None:
+        self.share("lrswik")
+        self.become_master()
+        for name in ("Shared", "Other Users"):
+            self.assertEqual(
+                self.method("Mailbox/set", create={"k": {"name": name}})["notCreated"]["k"]["type"], "forbidden"
+            )
 
     def test_deletion_is_recorded_under_the_name_of_the_master(self) -> None:
         self.upload(RAW)

@@ -120,7 +120,7 @@ async def _plan_and_send(
     _log.info(
         "{address} sends message {id} to {count} recipients",
         event="mail-submitted",
-        address=context.user.address,
+        address=context.user.actor.address,
         id=queued.id,
         count=len(envelope.recipients),
     )
