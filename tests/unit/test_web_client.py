@@ -1,6 +1,8 @@
 """Answers of other HTTP servers are read only up to a limit."""
 
 import gzip
+import socket
+import threading
 from datetime import UTC, datetime, timedelta
 from email.utils import format_datetime
 from typing import Any
@@ -12,8 +14,8 @@ from twisted.internet.protocol import Factory, Protocol
 from twisted.trial.unittest import TestCase
 from twisted.web.client import ResponseFailed
 
-from sora.aio import start
-from sora.web_client import LimitedWebClient, WebAnswer, parse_retry_after
+from sora.aio import gather, resolve_host, start
+from sora.web_client import LimitedWebClient, WebAnswer, parse_retry_after, separate_lookups
 
 OK = b"HTTP/1.1 200 OK\r\n"
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
@@ -86,3 +88,21 @@ class WebClientTests(TestCase):
         self.assertEqual([parse_retry_after(text) for text in texts], [120.0, 0.0, None, None, None, None])
         later = format_datetime(datetime.now(UTC) + timedelta(hours=1), usegmt=True)
         self.assertApproximates(parse_retry_after(later), 3_600.0, 600.0)
+
+
+class LookupTests(TestCase):
+    async def test_simultaneous_lookups_share_an_answer_only_for_the_same_name_and_later_ones_ask_again(self) -> None:
+        addresses, asked, may_answer = {"a.invalid": "127.0.0.1", "b.invalid": "127.0.0.2"}, [], threading.Event()
+
+        def look_up(host: str, *_: Any) -> Any:
+            asked.append(host)
+            may_answer.wait()
+            return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (addresses[host], 0))]
+
+        self.patch(socket._socket, "getaddrinfo", look_up)
+        own = separate_lookups(reactor)
+        lookups = [resolve_host(host, own) for host in ("a.invalid", "b.invalid", "a.invalid")]
+        may_answer.set()
+        self.assertEqual(await gather(lookups), [["127.0.0.1"], ["127.0.0.2"], ["127.0.0.1"]])
+        await resolve_host("b.invalid", own)
+        self.assertEqual(sorted(asked), ["a.invalid", "b.invalid", "b.invalid"])
