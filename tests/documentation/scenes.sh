@@ -708,6 +708,10 @@ check_tickets() {
         .venv/bin/sora-admin messages search --email "$account" --mailbox Done | grep Broken || return 1
         wait_for sh -c ".venv/bin/sora-admin messages search --email ben@example.org --from $account | grep 'Re: Broken'" || return 1
     done
+    # A sender without an address gets a ticket, and no unsent reply stays behind.
+    printf 'From: root\nSubject: Cron\n\nHello\n' | .venv/bin/sora-admin deliver --from ben@example.org --to "$1"
+    wait_for grep "$1 has a ticket for 'Cron'" /var/log/receiver.log || return 1
+    ! .venv/bin/sora-admin messages search --email "$1" --mailbox Sent | grep Cron || return 1
     test "$(cat var/tickets/*/1-log.csv | grep -c 1,2)" = $# && stop_server receiver
 }
 
