@@ -37,6 +37,8 @@ def _make_tls_context() -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
+    # Phones offer this group. A host may prefer P-384, whose handshake costs more than the rest of a session.
+    context.set_ecdh_curve("X25519")
     return context
 
 
