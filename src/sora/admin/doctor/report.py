@@ -28,7 +28,6 @@ from sora.host.checks.examined_service import DoctorFinding, ExaminedService, ma
 from sora.host.reports.history import FREQUENT_CHECKS, FindingChanges, FindingHistory
 from sora.host.reports.history_files import HistoryFiles, list_history_paths, open_history_files
 from sora.host.reports.message import summarize_changes, write_report
-from sora.host.reports.sending import send_report
 from sora.storage.interfaces.carrier import OutgoingLetter
 from sora.storage.interfaces.leases import LeaseLost, LeaseStore
 
@@ -186,6 +185,9 @@ async def _send_changes(service: ExaminedService, history: FindingHistory, *, is
     now = service.clock.seconds()
     changes = history.list_changes(now)
     if is_test or history.is_message_due(changes):
+        # Most runs send nothing, and this import takes a quarter of their time.
+        from sora.host.reports.sending import send_report
+
         recipient = service.configuration.doctor.report_to or LOCAL_RECIPIENT
         sender = await _choose_sender(service, history.domains)
         try:

@@ -27,7 +27,6 @@ from sora.host.setup.postfix import REPORT_SERVICE
 from sora.host.setup.self_test import LOCAL_ADDRESS, MailTrial
 from sora.host.setup.web_server import CHALLENGE_PATH
 from sora.net.key_pair import TlsKeyPair
-from sora.servers.acme.http_challenges import NO_CHALLENGE
 
 CONNECTION_TIMEOUT: Final = 5.0
 """Seconds for a connection and a TLS handshake."""
@@ -200,6 +199,9 @@ class HostProbe:
 
     def passes_challenges(self, hostname: str) -> bool:
         """Tell whether the web server on port 80 passes the authority's requests for a host on to sora."""
+        # This loads the HTTP server, which the timer's frequent checks do not need.
+        from sora.servers.acme.http_challenges import NO_CHALLENGE
+
         with closing(
             http.client.HTTPConnection(self.find_web_server(hostname), timeout=CONNECTION_TIMEOUT)
         ) as connection:

@@ -13,6 +13,7 @@ from sora.core.errors import Temporary
 from sora.host.checks.examined_service import DoctorFinding, ExaminedService, make_error, make_failure, make_warning
 from sora.host.checks.host_probe import HostProbe
 from sora.host.checks.service_checks import check_storage
+from sora.host.reports import sending
 from sora.host.reports.history import DAY, SOLVED_AFTER
 from sora.host.reports.history_files import ROOT_FOLDERS, list_history_paths
 from sora.host.setup import host
@@ -48,7 +49,7 @@ class ReportTests(CliTestCase):
         self.node = "one"
         self.patch(report, "list_history_paths", lambda *_: [self.folder / f"{self.node}-{copy}" for copy in "ab"])
         self.sent: list[OutgoingLetter] = []
-        self.sending = self.patch(report, "send_report", lambda _, letter, __: succeed(self.sent.append(letter)))
+        self.sending = self.patch(sending, "send_report", lambda _, letter, __: succeed(self.sent.append(letter)))
 
     def make_check(self, name: str) -> Callable[[ExaminedService], list[DoctorFinding]]:
         def check(_: ExaminedService) -> list[DoctorFinding]:
@@ -213,7 +214,7 @@ class ReportTests(CliTestCase):
             raise Temporary("451 later")
 
         queued: list[tuple[Sequence[str], bytes]] = []
-        self.patch(report, "send_report", refuse)
+        self.patch(sending, "send_report", refuse)
         self.patch(HostProbe, "queue_mail", lambda _, __, recipients, content: queued.append((recipients, content)))
         self.findings = {"dns": [BROKEN]}
         for _ in range(2):
