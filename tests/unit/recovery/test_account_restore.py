@@ -420,6 +420,25 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
             row = self.wait(self.live.accounts.read_account(ANN))
             self.assertEqual((row.id, row.status), (account, status))
 
+    def test_deleted_account_with_a_freed_address_keeps_a_suspension_from_after_the_backup(self) -> None:
+        account = self.wait(self.live.accounts.read_account(ANN)).id
+        self.wait(self.live.accounts.set_status(account, AccountStatus.SUSPENDED))
+        self.free_address()
+        self.assertTrue(self.restore().suspended)
+        self.assertIs(self.wait(self.live.accounts.read_account(ANN)).status, AccountStatus.SUSPENDED)
+
+    def test_lifting_a_restored_lock_leads_to_the_status_from_before_the_lock(self) -> None:
+        statuses = {ANN: AccountStatus.SUSPENDED, BOB: AccountStatus.ACTIVE}
+        self.lose_everything()
+        for address, status in statuses.items():
+            former = self.wait(self.backup.accounts.read_account(address)).id
+            self.wait(self.backup.accounts.set_status(former, status))
+            self.wait(self.backup.accounts.set_lock(former, is_locked=True))
+            self.wait(self.backup.accounts.set_status(former, AccountStatus.SUSPENDED))
+            self.restore(address)
+            account = self.wait(self.live.accounts.read_account(address)).id
+            self.assertIs(self.wait(self.live.accounts.set_lock(account, is_locked=False)), status)
+
     def test_deleted_account_stays_deleted_if_its_address_has_a_new_holder(self) -> None:
         self.free_address()
         self.wait(self.live.accounts.create(ANN, HASH, [NewMailbox("INBOX")]))

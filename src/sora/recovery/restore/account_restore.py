@@ -236,9 +236,8 @@ class AccountRestore(MailRestore):
         accounts = self._target.accounts
         # Activating the account of a user directory's person checks that the person is still there.
         is_in_directory = is_marker(await self._target.credentials.find_main_hash(live.id) or "")
-        result.suspended = (
-            former.status is not AccountStatus.ACTIVE or is_in_directory or live.kind is AccountKind.LEAVER
-        )
+        was_closed = live.kind is AccountKind.LEAVER or live.is_locked or await accounts.was_suspended(live.id)
+        result.suspended = former.status is not AccountStatus.ACTIVE or is_in_directory or was_closed
         await accounts.set_status(live.id, AccountStatus.SUSPENDED if result.suspended else AccountStatus.ACTIVE)
         return await accounts.read_account(former.address)
 
@@ -256,6 +255,9 @@ class AccountRestore(MailRestore):
                 account.id, former.kind, refuses_mail=former.refuses_mail, former_addresses=earlier
             )
         if former.is_locked:
+            # The lock records the status that returns when it is lifted.
+            if await self._source.accounts.was_suspended(former.id):
+                await self._target.accounts.set_status(account.id, AccountStatus.SUSPENDED)
             await self._target.accounts.set_lock(account.id, is_locked=True)
         if former.status is not AccountStatus.ACTIVE or account.address != former.address:
             await self._target.accounts.set_status(account.id, AccountStatus.SUSPENDED)
