@@ -40,8 +40,10 @@ async def _plan_user(
     storage: CommandStorage, planned: PlannedAccounts, replace: bool, user: PasswdUser
 ) -> str | SkippedPasswdLine:
     """Return the expected result of `_import_user` without changing anything."""
+    from sora.mail.address_directory import read_holder
+
     try:
-        account = await storage.store.accounts.read_account(user.address)
+        account = await read_holder(storage.store.accounts, user.address)
     except NoSuchAccount:
         organisation = await storage.store.domains.find_organisation(user.address)
         if organisation is None or organisation.max_accounts is None:

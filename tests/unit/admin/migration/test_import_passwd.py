@@ -123,6 +123,13 @@ class ImportTests(CliTestCase):
             self.run_import(text, code=1), ("1 accounts created, 0 passwords replaced, 2 lines skipped\n", why)
         )
 
+    def test_dry_run_skips_an_address_that_a_deleted_account_has_passed_on_as_an_alias(self) -> None:
+        self.run_import(f"{ANN}:{{PLAIN}}x\nbob@example.com:{{PLAIN}}x\n")
+        self.run_ok("accounts", "delete", "--email", ANN, "--yes")
+        self.run_ok("accounts", "update", "--email", "bob@example.com", "--add-alias", ANN)
+        _, why = self.run_import(f"{ANN}:{{PLAIN}}x\n", "--dry-run", code=1)
+        self.assertIn(f"{ANN} is taken by bob@example.com", why)
+
     def test_passwd_import_dry_run_works_without_a_database(self) -> None:
         self.is_database_down = True
         out, err = self.run_import(f"{ANN}:{{PLAIN}}x\nbad:{{PLAIN}}x\n", "--dry-run", code=75)
