@@ -111,6 +111,10 @@ _PARTS = {
         """namespace old {; prefix = Old/; separator = /; list = no; mail_driver = maildir; mail_path = ~/old; }
         lazy_expunge_mailbox = Old/Expunged""",
     ),
+    "second view": (
+        "namespace old {; prefix = mail/; separator = /; hidden = yes; list = no; location = DRIVER:%h/mail; }",
+        "namespace old {; prefix = mail/; separator = /; list = no; mail_driver = DRIVER; mail_path = ~/mail; }",
+    ),
     "automatic folder": ("namespace inbox {; mailbox Spam {; auto = subscribe; special_use = \\Junk; }; }",) * 2,
     "POP3 ids of numbers": (
         "protocol pop3 {; pop3_uidl_format = UID%u-%v; }",

@@ -87,6 +87,12 @@ class HiddenMailTests(MoveCase):
         self.assert_refused(r"(?s)Old/Expunged \(1 messages.*lazy_expunge.*Old/2020: it is in a namespace", *SWITCH)
         self.migrate(*SWITCH, "--exclude=Old/2020")
 
+    def test_unlisted_namespace_that_repeats_the_location_stops_no_switch(self) -> None:
+        self.start_servers("second view")
+        self.fill("Work", "Work/2020")
+        self.migrate(*SWITCH)
+        self.assertIn("MESSAGES 1", self.ask_sora("STATUS Work/2020 (MESSAGES)"))
+
     def test_own_folder_with_a_reserved_name_stops_the_switch_until_it_is_renamed(self) -> None:
         self.start_servers()
         self.fill("Other Users/Contracts")

@@ -313,10 +313,18 @@ class Dovecot:
         name = f"{self._find_user_namespaces(user).main.fixed_prefix}x&y"
         return self._ask_control_folder(user, name).endswith("x&y")
 
+    def is_same_mailbox(self, user: str, name: str, other: str) -> bool:
+        """Tell whether two names lead to the same files."""
+        path = self._ask_mailbox_path(user, name, "mailbox")
+        return bool(path) and path == self._ask_mailbox_path(user, other, "mailbox")
+
     def _ask_control_folder(self, user: str, mailbox: str) -> str:
         """Return the folder with the UID list of a mailbox; empty if the name belongs to no namespace."""
+        return self._ask_mailbox_path(user, mailbox, "control")
+
+    def _ask_mailbox_path(self, user: str, mailbox: str, kind: str) -> str:
         try:
-            return self.run_doveadm(["mailbox", "path", "-u", user, "-t", "control", mailbox]).strip("\n").rstrip("/")
+            return self.run_doveadm(["mailbox", "path", "-u", user, "-t", kind, mailbox]).strip("\n").rstrip("/")
         except PathUnreadable:
             return ""
 

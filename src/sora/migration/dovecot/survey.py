@@ -223,6 +223,14 @@ class DovecotSurvey:
         elif self.location.is_copy:
             self._report_changed_names(report, list(own_counts))
 
+    def _is_own_mailbox(self, mailbox: str) -> bool:
+        """Tell whether another namespace only repeats the location of a mailbox, as for clients of Courier."""
+        namespace, separator = self._namespaces.find_namespace(mailbox), self.find_naming().separator or "/"
+        name = mailbox.removeprefix(namespace.fixed_prefix)
+        name = name.replace(namespace.settings.get("separator") or separator, separator)
+        own_name = name if name == "INBOX" else self._namespaces.main.fixed_prefix + name
+        return self.dovecot.is_same_mailbox(self.user, mailbox, own_name)
+
     def _is_retained(self, mailbox: str) -> bool:
         """Tell whether `lazy_expunge` keeps deleted mail in a mailbox, and its user does not see it."""
         namespace = self._namespaces.find_namespace(mailbox)
@@ -243,7 +251,7 @@ class DovecotSurvey:
         namespace = self._namespaces.find_namespace(name)
         if namespace.is_shared:
             return OmissionReason.SHARED_IN_DOVECOT
-        if not namespace.has_other_mail:
+        if not namespace.has_other_mail or (count and self._is_own_mailbox(name)):
             return OmissionReason.SECOND_VIEW
         if self._is_retained(name):
             return OmissionReason.RETAINED
