@@ -134,9 +134,15 @@ class AnswerTests(FolderTests):
             self.search(user, "slate")
             user.wait("location.hash.includes('search') && document.querySelector('.row .number')?.innerText === '3'")
             user.browser.run("document.querySelector('.row input').click()")
+            user.hold_answer("Email/query")
             user.click("Delete")
+            user.wait_for_text("moved to Trash")
+            user.release_answer()
             self.wait_for_count("Trash", 2, "BODY slate")
             self.wait_for_count("Sent", 1)
+            user.click("Undo")
+            self.wait_for_count("Trash", 0)
+            self.wait_for_count("Sent", 2)
 
         await self.visit_team(visit)
 

@@ -1,6 +1,7 @@
 """The forms of the settings and the contacts, with double clicks, lost answers and a second tab."""
 
 import json
+import time
 from collections.abc import Callable
 from typing import Any
 
@@ -93,6 +94,41 @@ class SingleGestureTests(FormTests):
 
         await self.visit_signed_in(visit)
 
+    async def test_triple_click_deletes_one_conversation_and_the_later_clicks_of_a_series_count(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            self.append("INBOX", *map(make_message, ("One", "Two", "Three", "Four")))
+            user.open_message("Four")
+            box = user.browser.run("document.querySelector('.reader .delete').getBoundingClientRect().toJSON()")
+            mouse, began = {"x": box["x"] + 9, "y": box["y"] + 9, "button": "left"}, time.time() - 2
+            for count, delay, rows in ((1, 0, 3), (2, 0.2, 3), (3, 0.4, 3), (3, 0.8, 2), (3, 1.2, 1)):
+                user.wait("document.querySelector('.reader .content')")
+                for kind in ("mousePressed", "mouseReleased"):
+                    event = {"type": kind, "clickCount": count, "timestamp": began + delay}
+                    user.browser.ask("Input.dispatchMouseEvent", **mouse, **event)
+                user.browser.run("new Promise((done) => requestAnimationFrame(() => setTimeout(done)))")
+                self.assertEqual(len(user.list_subjects()), rows)
+            self.wait_for_count("Trash", 3)
+
+        await self.visit_signed_in(visit)
+
+    async def test_deleted_rule_stays_deleted_if_further_changes_follow_before_it_is_stored(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            self.store_rules(user, *map(make_rule, ("one", "two", "three", "four")))
+            self.open_page(user, "settings/filters", ".rules li")
+            user.hold_answer("SieveScript/set")
+            user.click("Delete")
+            user.wait_until_held()
+            user.click("Delete")
+            user.browser.run("window.releaseFirst = window.release")
+            user.hold_answer("SieveScript/set")
+            user.browser.run("window.releaseFirst(false)")
+            user.wait_until_held()
+            user.click("Delete")
+            user.release_answer()
+            self.wait_until(lambda: self.list_rule_texts(user) == ["four"], "a deleted rule has returned")
+
+        await self.visit_signed_in(visit)
+
     async def test_form_is_sent_once_while_its_answer_is_on_the_way(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.open_page(user, "settings/access", ".inline input")
@@ -163,6 +199,25 @@ class StoredStateTests(FormTests):
             user.wait("!document.querySelector('[name=targets]')")
             user.click("Forwarding")
             user.wait(f"document.querySelector('[name=targets]').value === 'zoe@example.net' && !{REMARK}")
+
+        await self.visit_signed_in(visit)
+
+    async def test_leaving_a_section_while_it_is_saved_asks_only_if_saving_fails(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            for section, field, method, is_lost in (
+                ("forwarding", "[name=targets]", "Forward/change", False),
+                ("names", "[name=name]", "Identity/set", False),
+                ("absence", "[name=subject]", "VacationResponse/set", True),
+            ):
+                self.open_page(user, f"settings/{section}", field)
+                self.type_into(user, field, "zoe@example.net")
+                user.hold_answer(method)
+                user.click("Save")
+                user.wait_until_held()
+                user.click("Labels")
+                user.release_answer(is_lost=is_lost)
+                user.wait(f"document.querySelector('dialog[open]') || !document.querySelector('{field}')")
+                self.assertEqual(user.browser.run("Boolean(document.querySelector('dialog[open]'))"), is_lost, section)
 
         await self.visit_signed_in(visit)
 
