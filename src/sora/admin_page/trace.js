@@ -64,11 +64,11 @@ async function search() {
   // The queue does not know the Message-ID.
   const [queued, holder] = await Promise.all([
     sender || recipient ? call("waiting", { sender, to: recipient, limit: PAGE }) : { messages: [] },
-    recipient ? call("account", {}, { ids: [account] }).catch(ignoreMissing) : {},
+    recipient ? call("exists", {}, { ids: [account] }).catch(ignoreMissing) : { exists: true },
     deliveries.load(),
   ]);
   waiting = queued;
-  isRecipientUnknown = holder === null;
+  isRecipientUnknown = !holder?.exists;
   return "";
 }
 
