@@ -2,6 +2,9 @@
 
 import imaplib
 
+from twisted.internet.defer import ensureDeferred
+
+from sora.admin.move.mover import find_subject
 from sora.aio import get_reactor, returns_deferred
 from sora.app.wiring.storage import open_for_administration
 from sora.core.errors import AddressInherited
@@ -18,7 +21,8 @@ class EndedAccessTests(RoutingTestCase):
     """All calls go to the node of Ann's cell."""
 
     async def assert_commands_refuse(self, alias: str) -> None:
-        """Read Ann's account by an alias, as an export does."""
+        """Read Ann's account by an alias, as a move and an export do."""
+        await self.assertFailure(ensureDeferred(find_subject(self.cells, alias)), AddressInherited)
         storage = await open_for_administration(self.make_configuration(self.write_node("one")), get_reactor())
         try:
             await self.assertFailure(storage.store.accounts.read_account(alias), AddressInherited)
@@ -87,6 +91,19 @@ class EndedAccessTests(RoutingTestCase):
         status, problem = await in_thread(self.call_api, "GET", f"/accounts/{KIM}/messages")
         self.assertEqual(status, 409, problem)
         await self.assert_commands_refuse(KIM)
+
+    @long_test
+    @returns_deferred
+    async def test_successor_in_another_cell_is_refused_by_an_inherited_alias_and_accepted_by_its_own(self) -> None:
+        await self.call_ok("POST", "/accounts", {"email": KIM})
+        await self.call_ok("DELETE", f"/accounts/{KIM}")
+        for alias in (KIM, INFO):
+            await self.call_ok("PUT", f"/accounts/{ANN}/aliases/{alias}")
+        status, problem = await in_thread(self.call_api, "POST", f"/accounts/{BEN}/leave", {"successor": KIM})
+        self.assertEqual(status, 409, problem)
+        self.assertIn(f"names {ANN} now", problem["detail"])
+        profile = await self.call_ok("POST", f"/accounts/{BEN}/leave", {"successor": INFO})
+        self.assertEqual(profile["forward"]["targets"], [ANN])
 
     @long_test
     @returns_deferred

@@ -13,6 +13,7 @@ from twisted.internet.defer import CancelledError
 from sora import aio
 from sora.admin.move.objects import CellObjectCarrier
 from sora.app.cells.domain_rules import copy_domain_rules
+from sora.app.cells.inherited_aliases import InheritedAliasLookup
 from sora.app.cells.node_presence import describe_node
 from sora.app.wiring.cells import CellMaintenance, check_for_set_back
 from sora.app.wiring.objects import make_key_ring
@@ -79,7 +80,7 @@ class MoveSubject:
 
 
 async def find_subject(cells: CellMaintenance, name: str) -> MoveSubject:
-    """Return where a domain, or the account with an address, is. Raises `NoSuchAccount`."""
+    """Return where a domain, or the account with an address, is. Raises `NoSuchAccount` and `AddressInherited`."""
     directory = cells.directory
     for record in await directory.list_moves(subject=name):
         return MoveSubject(name, record.source, record)
@@ -97,7 +98,8 @@ async def find_subject(cells: CellMaintenance, name: str) -> MoveSubject:
     cell = await directory.find_reservation(name)
     if cell is None:
         raise NoSuchAccount(f"no cell has an account with the address {name}")
-    primary = (await (await cells.open_cell(cell)).store.accounts.read_account(name)).address
+    lookup = InheritedAliasLookup((await cells.open_cell(cell)).store.accounts, cells.stores, cell)
+    primary = (await lookup.read_account(name)).address
     for record in await directory.list_moves(subject=primary):
         return MoveSubject(primary, record.source, record)
     return MoveSubject(primary, cell)
