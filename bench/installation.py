@@ -11,7 +11,6 @@ import mailbox
 import os
 import re
 import smtplib
-import ssl
 import sys
 import tempfile
 import time
@@ -20,6 +19,7 @@ from pathlib import Path
 
 from bench.guide_settings import read_guide_settings
 from bench.machine import measure_disk_usage
+from bench.measurement import CLIENT_TLS
 from bench.messages import make_message
 from bench.report import print_line
 from bench.servers.dovecot import DovecotMdboxServer
@@ -69,10 +69,7 @@ def _deliver_new_mail(server: Server, user: int) -> None:
 
 def _poll_inbox(server: Server, user: int) -> None:
     """Do what a phone does when it looks for new mail."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
-    with imaplib.IMAP4_SSL(*server.imaps, ssl_context=context, timeout=120) as client:
+    with imaplib.IMAP4_SSL(*server.imaps, ssl_context=CLIENT_TLS, timeout=120) as client:
         client.login(make_address(user), PASSWORD)
         client.capabilities = tuple(client.capability()[1][-1].decode().split())
         client.enable("CONDSTORE")

@@ -42,7 +42,7 @@ def _make_tls_context() -> ssl.SSLContext:
     return context
 
 
-_TLS = _make_tls_context()
+CLIENT_TLS = _make_tls_context()
 
 
 @attrs.frozen
@@ -104,7 +104,7 @@ class Measurement:
     def add_connection(self, address: tuple[str, int], *, reconnects: bool = False) -> ScriptedConnection:
         """Return a connection that opens with its first script and is closed after the round."""
         tls = address[1] in (self.server.imaps_port, self.server.pop3s_port)
-        connection = ScriptedConnection(address, reconnects=reconnects, tls=_TLS if tls else None)
+        connection = ScriptedConnection(address, reconnects=reconnects, tls=CLIENT_TLS if tls else None)
         self._connections.append(connection)
         return connection
 
