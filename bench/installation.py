@@ -8,6 +8,7 @@ import argparse
 import contextlib
 import imaplib
 import mailbox
+import math
 import os
 import re
 import smtplib
@@ -30,6 +31,7 @@ _PAUSE = 0.5
 """Seconds between two operations: the deliveries of 8,640 people with 20 messages a day."""
 _QUIET_SECONDS = 16
 """Time for the later jobs, and for PostgreSQL to publish its counts."""
+_IDLE_MINUTES = 4
 _IDLE_SECONDS = 60
 _NEWSLETTER_OCTETS = 60_000
 _FAMILY_SIZE = 4
@@ -99,11 +101,20 @@ def _count_work(servers: Sequence[Server]) -> Iterator[Figures]:
 
 
 def _measure_idling(servers: Sequence[Server]) -> Figures:
-    """Return the growth of each counter in a second."""
-    with _count_work(servers) as growth:
-        time.sleep(_IDLE_SECONDS)
-    seconds = growth.pop("seconds")
-    return {counter: {name: row[name] / seconds[name] for name in row} for counter, row in growth.items()}
+    """Return the growth of each counter in a second of the quietest of some minutes.
+
+    The first ones have the work of autovacuum on the new mail, and any may have a job that runs rarely.
+    """
+    lowest: Figures = {}
+    for _ in range(_IDLE_MINUTES):
+        with _count_work(servers) as growth:
+            time.sleep(_IDLE_SECONDS)
+        seconds = growth.pop("seconds")
+        for counter, row in growth.items():
+            rates = lowest.setdefault(counter, {})
+            for name, count in row.items():
+                rates[name] = min(rates.get(name, math.inf), count / seconds[name])
+    return lowest
 
 
 def _measure_lone_message(servers: Sequence[Server]) -> Figures:
@@ -197,8 +208,6 @@ def _measure_disk(server: Server) -> dict[str, float]:
 
 
 def _measure_everything(servers: Sequence[Server]) -> Figures:
-    # Autovacuum and the sleeping jobs come once a minute. Their work on the new mail must not count as idling.
-    time.sleep(2 * _IDLE_SECONDS)
     idling = _measure_idling(servers)
     figures = {f"idle, {counter} a second": row for counter, row in idling.items()}
     figures |= {f"a minute with one message, {name}": row for name, row in _measure_lone_message(servers).items()}
