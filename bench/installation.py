@@ -24,7 +24,7 @@ from bench.measurement import CLIENT_TLS
 from bench.messages import make_message
 from bench.report import print_line
 from bench.servers.dovecot import DovecotMdboxServer
-from bench.servers.server import PASSWORD, USER_COUNT, Server, ServerUnavailable, make_address
+from bench.servers.server import HOST, PASSWORD, USER_COUNT, Server, ServerUnavailable, make_address
 from bench.servers.sora import SoraServer
 
 _PAUSE = 0.5
@@ -142,10 +142,12 @@ def _measure_lone_poll(servers: Sequence[Server], idling: Figures) -> Figures:
 
 def _measure_doctor(server: SoraServer) -> float:
     """Return the CPU milliseconds of the command that a timer runs every five minutes: the least of three runs."""
+    # The first run has findings. Its report and its queries must not leave the benchmark.
+    (server.directory / "sendmail").symlink_to("/bin/true")
     times = []
     for _ in range(3):
         before = os.times()
-        server.run_command("doctor", "--report")
+        server.run_command("doctor", "--report", "--dns-server", f"{HOST}:{server.imap_port}")
         after = os.times()
         times.append(after.children_user + after.children_system - before.children_user - before.children_system)
     return 1_000 * min(times)

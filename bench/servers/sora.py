@@ -3,6 +3,7 @@
 import base64
 import contextlib
 import json
+import os
 import shutil
 import subprocess
 import sys
@@ -179,9 +180,13 @@ class SoraServer(Server):
         ).stdout
 
     def run_command(self, *arguments: str) -> None:
-        """Run `sora-admin` with the server's configuration. Raises `ServerUnavailable`."""
+        """Run `sora-admin` with the server's configuration. Raises `ServerUnavailable`.
+
+        Programs in the server's directory replace those of the host.
+        """
         command = [str(self._python.with_name("sora-admin")), "--config", str(self._configuration_file), *arguments]
-        ended = subprocess.run(command, check=False, capture_output=True, text=True)  # noqa: S603  as above
+        variables = os.environ | {"PATH": os.pathsep.join([str(self.directory), *os.get_exec_path()])}
+        ended = subprocess.run(command, check=False, capture_output=True, text=True, env=variables)  # noqa: S603
         if ended.returncode:
             raise ServerUnavailable(f"sora-admin {arguments[0]} failed: {(ended.stdout + ended.stderr)[-800:]}")
 
