@@ -57,7 +57,9 @@ try_web_server() {
     fetch_page --location --user "$1" $SITE/.well-known/jmap | grep -o "$SITE/"
     fetch_page --location http://autoconfig.example.org/ | grep "href=\"$SITE/\""
     expect_failure 'connect' fetch_page http://mail.example.org:8444/
-    former=$(print_serial 993)
+    # Another worker may need some seconds more to notice the certificate.
+    for _ in $(seq 60); do former=$(print_serial 993) && break; sleep 0.5; done
+    test -n "$former"
     in_host sora-admin tls renew mail.example.org
     for port in 993 443; do wait_for has_new_certificate $port "$former"; done
     in_host sora-admin doctor ports > /srv/doctor.log || { cat /srv/doctor.log; return 1; }
