@@ -3,6 +3,7 @@
 import time
 
 from sora.core.rights import RightsEdit, parse_rights
+from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.interfaces.recovery import ALL_EXPUNGED
 from tests.contract.mail import message, new_message
@@ -52,6 +53,27 @@ class DeletedMailTests(InstallationCase):
             await self.restore(at=moment, replace=True)
             [former] = await self.store.recoveries.list_former_mailboxes(self.ann)
             self.assertEqual((former.name, former.messages, len(await self.list_deleted(BOB))), ("Trip", 1, 40))
+
+    async def test_later_account_that_was_deleted_stays_deleted_and_keeps_its_mail(self) -> None:
+        moment = await self.write_journal()
+        await self.create_account(BOB)
+        await self.store.messages.insert([new_message((await self.find_mailbox("INBOX", BOB)).id, message("kept"))])
+        await self.store.accounts.set_status((await self.store.accounts.read_account(BOB)).id, AccountStatus.DELETED)
+        for _ in range(2):
+            await self.restore(at=moment, replace=True)
+            bob = await self.store.accounts.read_account(BOB)
+            self.assertEqual((bob.status, bob.messages), (AccountStatus.DELETED, 1))
+            self.assertIsNotNone(await self.store.credentials.find_main_hash(bob.id))
+
+    async def test_later_deleted_account_with_the_address_of_another_is_named_and_holds_nothing_up(self) -> None:
+        await self.store.accounts.add_alias(self.ann, BOB)
+        moment = await self.write_journal()
+        await self.store.accounts.remove_alias(self.ann, BOB)
+        await self.create_account(BOB)
+        await self.store.accounts.set_status((await self.store.accounts.read_account(BOB)).id, AccountStatus.DELETED)
+        result = await self.restore(at=moment, replace=True)
+        self.assertIn(f"{BOB} is not restored: it was created and deleted later", " ".join(result.warnings))
+        self.assertEqual(await self.store.journal.list_unmerged_sources(), [])
 
     async def test_deleted_mail_stays_out_of_a_mailbox_that_has_more_readers_after_the_restore(self) -> None:
         await self.create_account(BOB)

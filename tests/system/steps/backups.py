@@ -9,6 +9,8 @@ from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
 from functools import partial
 
+import attrs
+
 from tests.model.account import ModelMailbox
 from tests.support.blocking_clients import eventually, expect, send_by_lmtp
 from tests.system import checks, letters
@@ -130,7 +132,7 @@ def _predict_restore(world: World, cell: str, backup: SystemModel) -> SystemMode
     require(all(name in present.people or name not in world.departures for name in restored.people))
     for name, person in present.people.items():
         if person.cell == cell and person.is_deleted and name not in earlier and name not in world.departures:
-            # The merge leaves out a later account that is deleted.
+            restored.people[name] = attrs.evolve(copy.deepcopy(person), is_suspended=True, deleted_on=present.day)
             continue
         if person.cell != cell or name not in restored.people:
             restored.people[name] = copy.deepcopy(person)
