@@ -41,9 +41,9 @@ class TrialWarningTests(unittest.SynchronousTestCase):
         self.patch(location, "__file__", str(Path("src/sora/config/location.py").resolve()))
         self.assertIsNone(location.find_host_file())
 
-    def test_installed_command_ignores_a_trial_outside_a_clone(self) -> None:
+    def test_trial_outside_a_clone_keeps_the_commands_of_its_directory(self) -> None:
         (self.state / location.DEMO_PASSWORD_FILE).touch()
-        self.assertEqual(location.find_host_file(), self.file)
+        self.assertIsNone(location.find_host_file())
 
     def test_named_configuration_or_state_gives_no_warning(self) -> None:
         self.assertEqual(read_notes(Invocation(config=self.file)), [])
