@@ -157,7 +157,9 @@ class EmbeddedDefaultsTests(ProcessTests):
         process = self.twistd(start=(*TWISTD, f"--logfile={self.directory}/twistd.log"))
         self.wait_for_log(f"listening on 127.0.0.1:{self.imap}", self.directory / "twistd.log")
         # The children's log lines are forwarded.
-        self.wait_for_log('"slot": "0"', self.directory / "twistd.log")
+        with imaplib.IMAP4("127.0.0.1", self.imap, timeout=LIMIT) as client:
+            self.assertRaises(imaplib.IMAP4.error, client.login, DEMO, "wrong")
+        self.wait_for_log('"event": "sign-in-refused"', self.directory / "twistd.log")
         stop_sora(process)
         self.assertEqual(self.log.read_text(), "")
 
