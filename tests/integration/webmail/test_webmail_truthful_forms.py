@@ -99,9 +99,10 @@ class SingleGestureTests(FormTests):
             self.append("INBOX", *map(make_message, ("One", "Two", "Three", "Four")))
             user.open_message("Four")
             box = user.browser.run("document.querySelector('.reader .delete').getBoundingClientRect().toJSON()")
-            mouse, began = {"x": box["x"] + 9, "y": box["y"] + 9, "button": "left"}, time.time() - 2
+            mouse, began = {"x": box["x"] + 9, "y": box["y"] + 9, "button": "left"}, time.time()
             for count, delay, rows in ((1, 0, 3), (2, 0.2, 3), (3, 0.4, 3), (3, 0.8, 2), (3, 1.2, 1)):
-                user.wait("document.querySelector('.reader .content')")
+                # An event's time must lie within the page's life so far: Chromium has crashed on earlier ones.
+                user.wait(f"Date.now() > {(began + delay) * 1000} && document.querySelector('.reader .content')")
                 for kind in ("mousePressed", "mouseReleased"):
                     event = {"type": kind, "clickCount": count, "timestamp": began + delay}
                     user.browser.ask("Input.dispatchMouseEvent", **mouse, **event)
