@@ -12,6 +12,7 @@ import math
 import os
 import re
 import smtplib
+import statistics
 import sys
 import tempfile
 import time
@@ -33,6 +34,9 @@ _QUIET_SECONDS = 16
 """Time for the later jobs, and for PostgreSQL to publish its counts."""
 _IDLE_MINUTES = 4
 _IDLE_SECONDS = 60
+_LONE_POLLS = 7
+_CLOSING_SECONDS = 0.1
+"""Time for a server to close a connection."""
 _NEWSLETTER_OCTETS = 60_000
 _FAMILY_SIZE = 4
 _MEGABYTE = 1e6
@@ -81,8 +85,12 @@ def _poll_inbox(server: Server, user: int) -> None:
             raise ServerUnavailable(f"{server.name} has refused a FETCH")
 
 
+def _read_cpu_milliseconds(server: Server) -> float:
+    return 1_000 * sum(server.processes.read_cpu().values())
+
+
 def _read_counters(server: Server) -> dict[str, float]:
-    counters = {"CPU ms": 1_000 * sum(server.processes.read_cpu().values()), "seconds": time.monotonic()}
+    counters = {"CPU ms": _read_cpu_milliseconds(server), "seconds": time.monotonic()}
     if isinstance(server, SoraServer):
         with server.open_database() as database:
             counters["transactions"] = database.count_transactions()
@@ -130,14 +138,20 @@ def _measure_lone_message(servers: Sequence[Server]) -> Figures:
     return growth | {"ms until its answer": waits}
 
 
-def _measure_lone_poll(servers: Sequence[Server], idling: Figures) -> Figures:
-    """Return the cost of a poll after half a minute of quiet, in which unused connections to the database close."""
-    with _count_work(servers) as growth:
-        for user in range(1, _FAMILY_SIZE + 1):
-            for server in servers:
-                _poll_inbox(server, user)
-            time.sleep(_IDLE_SECONDS / 2)
-    return _subtract_idling(growth, idling, _FAMILY_SIZE)
+def _measure_lone_poll(servers: Sequence[Server]) -> dict[str, float]:
+    """Return the median CPU milliseconds of a poll after half a minute, in which unused database connections close.
+
+    Only the poll itself is counted, because the cost of idling varies by more than a poll takes.
+    """
+    times: dict[str, list[float]] = {server.name: [] for server in servers}
+    for user in range(1, _LONE_POLLS + 1):
+        time.sleep(_IDLE_SECONDS / 2)
+        for server in servers:
+            before = _read_cpu_milliseconds(server)
+            _poll_inbox(server, user)
+            time.sleep(_CLOSING_SECONDS)
+            times[server.name].append(_read_cpu_milliseconds(server) - before)
+    return {name: statistics.median(values) for name, values in times.items()}
 
 
 def _measure_doctor(server: SoraServer) -> float:
@@ -217,7 +231,7 @@ def _measure_everything(servers: Sequence[Server]) -> Figures:
         memory = sum(sum(server.processes.read_memory(field).values()) for field in ("Pss_Anon", "Pss_Shmem"))
         for row, value in ({"idle, MB of memory": memory / _MEGABYTE} | _measure_disk(server)).items():
             figures.setdefault(row, {})[server.name] = value
-    figures |= {f"lone poll, {counter}": row for counter, row in _measure_lone_poll(servers, idling).items()}
+    figures["lone poll, CPU ms"] = _measure_lone_poll(servers)
     soras = [server for server in servers if isinstance(server, SoraServer)]
     figures["doctor's timer, CPU ms"] = {server.name: _measure_doctor(server) for server in soras}
     for name, operation in (("cold delivery", _deliver_new_mail), ("cold poll", _poll_inbox)):
