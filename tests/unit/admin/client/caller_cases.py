@@ -2,7 +2,9 @@
 
 import json
 import os
+from http.client import HTTPConnection
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 from click.testing import CliRunner, Result
@@ -12,7 +14,6 @@ from twisted.python.failure import Failure
 from sora.admin import invocation
 from sora.admin.cli import main
 from sora.admin.client import server_caller
-from sora.admin.client.remote_caller import RemoteOperationCaller
 from sora.app.control.client import ControlRequestRefused
 from sora.app.control_requests import require_same_server
 from sora.app.wiring.operation_requests import OperationRequests
@@ -41,7 +42,8 @@ class RemoteCliTestCase(CliTestCase):
         self.api.serve_store(self.storage.store)
         self.serve()
         self.asked: list[str] = []
-        self.patch(RemoteOperationCaller, "_send_once", self._send_request)
+        self.patch(HTTPConnection, "request", self._send_request)
+        self.patch(HTTPConnection, "getresponse", self._read_response)
 
     def serve(self) -> None:
         """Have the API use the store of this test."""
@@ -51,17 +53,20 @@ class RemoteCliTestCase(CliTestCase):
             self.api.make_calls(), reactor=self.clock, connection_limits=HttpConnectionLimits(LOOPBACK, 50)
         )
 
-    def _send_request(self, method: str, path: str, body: bytes, headers: dict[str, str]) -> tuple[int, bytes]:
+    def _send_request(self, method: str, path: str, body: bytes | None, headers: dict[str, str]) -> None:
         self.asked.append(f"{method} {path}")
         self.serve()
         protocol, transport = self.api.connect()
-        protocol.dataReceived(self.api.request(method, path, body, key=None, headers=headers))
+        protocol.dataReceived(self.api.request(method, path, body or b"", key=None, headers=headers))
         if not transport.value():
             # The answer to a wrong key is delayed.
             self.clock.advance(WRONG_KEY_DELAY)
-        [answer] = api_case.parse_responses(bytes(transport.value()))
+        [self._answer] = api_case.parse_responses(bytes(transport.value()))
         protocol.connectionLost(Failure(ConnectionDone()))  # type: ignore[no-untyped-call]
-        return answer.status, answer.body
+
+    def _read_response(self) -> SimpleNamespace:
+        answer = self._answer
+        return SimpleNamespace(status=answer.status, getheader=answer.headers.get, read=lambda: answer.body)
 
     async def _open(self, configuration: Any, _: Any) -> Any:
         raise NothingKept(["no server has kept anything here"])
