@@ -212,7 +212,7 @@ class StoredStateTests(FormTests):
             ):
                 self.open_page(user, f"settings/{section}", field)
                 self.type_into(user, field, "zoe@example.net")
-                user.hold_answer(method)
+                user.hold_request(method)
                 user.click("Save")
                 user.wait_until_held()
                 user.click("Labels")

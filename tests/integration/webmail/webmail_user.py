@@ -57,19 +57,20 @@ _AIM = """(() => {
   return [box.x + box.width / 2, box.y + box.height / 2];
 })()"""
 _AIMS_MAX = 50
-_HOLD = """(() => {
+_HOLD = """((method, reachesServer) => {
   const ask = window.fetch;
   const released = new Promise((resolve) => (window.release = resolve));
   window.isHeld = false;
   window.fetch = async (url, options) => {
-    const answer = await ask(url, options);
-    if (window.isHeld || !options?.body?.includes?.(%s)) return answer;
+    const isChosen = options?.body?.includes?.(method);
+    const answer = (reachesServer || !isChosen) && (await ask(url, options));
+    if (window.isHeld || !isChosen) return answer;
     window.fetch = ask;
     window.isHeld = true;
     if (await released) throw new TypeError("the connection was lost");
-    return answer;
+    return answer || ask(url, options);
   };
-})()"""
+})(%s, %s)"""
 _RESTING_PATH = "webmail/app.webmanifest"
 _EMAIL_IDS_PER_TEST = 1_000_000
 _test_numbers = itertools.count()
@@ -151,7 +152,11 @@ class WebmailUser:
 
     def hold_answer(self, method: str) -> None:
         """Keep the answer to the next request with a JMAP method from the page, as a slow network does."""
-        self.browser.run(_HOLD % json.dumps(method))
+        self.browser.run(_HOLD % (json.dumps(method), "true"))
+
+    def hold_request(self, method: str) -> None:
+        """Do as `hold_answer`, but keep the request from the server. If it is lost, nothing is stored."""
+        self.browser.run(_HOLD % (json.dumps(method), "false"))
 
     def wait_until_held(self) -> None:
         """Wait until the server has sent the answer that is kept from the page."""
