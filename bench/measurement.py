@@ -1,5 +1,6 @@
 """One round of a workload on one server: connections, preparation, and the measured run of scripts."""
 
+import contextlib
 import math
 import resource
 import ssl
@@ -38,7 +39,9 @@ def _make_tls_context() -> ssl.SSLContext:
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     # Phones offer this group. A host may prefer P-384, whose handshake costs more than the rest of a session.
-    context.set_ecdh_curve("X25519")
+    # The Python of Debian 12 cannot name the group, but its OpenSSL offers it first.
+    with contextlib.suppress(ssl.SSLError):
+        context.set_ecdh_curve("X25519")
     return context
 
 
