@@ -67,6 +67,10 @@ class SoraDatabase:
         """End the delay of the search texts that wait for a text pack; return how many wait."""
         return int(self._query(_MAKE_TEXTS_DUE)[0][0])
 
+    def count_unassigned_texts(self) -> int:
+        """Return the number of search texts that the job for text packs has not seen yet."""
+        return int(self._query("SELECT count(*) FROM waiting_texts WHERE account_id IS NULL")[0][0])
+
     def count_waiting_texts(self) -> int:
         """Return the number of search texts that wait for a text pack."""
         return int(self._query("SELECT count(*) FROM waiting_texts")[0][0])
