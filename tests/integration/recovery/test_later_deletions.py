@@ -10,6 +10,8 @@ from tests.contract.mail import message, new_message
 from tests.integration.recovery.installation import ANN, BOB, NOBODY, InstallationCase
 from tests.support.long import long_test
 
+DOMAIN = ANN.partition("@")[2]
+
 
 @long_test
 class DeletedMailTests(InstallationCase):
@@ -69,10 +71,33 @@ class DeletedMailTests(InstallationCase):
         await self.store.accounts.add_alias(self.ann, BOB)
         moment = await self.write_journal()
         await self.store.accounts.remove_alias(self.ann, BOB)
-        await self.create_account(BOB)
-        await self.store.accounts.set_status((await self.store.accounts.read_account(BOB)).id, AccountStatus.DELETED)
+        await self.create_and_delete_account(BOB)
         result = await self.restore(at=moment, replace=True)
         self.assertIn(f"{BOB} is not restored: it was created and deleted later", " ".join(result.warnings))
+        self.assertEqual(await self.store.journal.list_unmerged_sources(), [])
+
+    async def create_and_delete_account(self, address: str) -> None:
+        await self.store.accounts.set_status(await self.create_account(address), AccountStatus.DELETED)
+
+    async def test_later_deleted_accounts_take_no_place_of_a_limited_organisation(self) -> None:
+        await self.store.domains.set_terms(DOMAIN, {"max_accounts": 2})
+        moment = await self.write_journal()
+        mistyped = [f"{name}@{DOMAIN}" for name in ("bbo", "bop")]
+        for address in mistyped:
+            await self.create_and_delete_account(address)
+        await self.create_account(BOB)
+        await self.restore(at=moment, replace=True)
+        statuses = [(await self.store.accounts.read_account(address)).status for address in (*mistyped, BOB)]
+        self.assertEqual(statuses, [AccountStatus.DELETED, AccountStatus.DELETED, AccountStatus.ACTIVE])
+        self.assertEqual(await self.store.journal.list_unmerged_sources(), [])
+
+    async def test_later_deleted_account_of_a_full_organisation_is_named_and_holds_nothing_up(self) -> None:
+        await self.store.domains.set_terms(DOMAIN, {"max_accounts": 1})
+        moment = await self.write_journal()
+        await self.store.domains.set_terms(DOMAIN, {"max_accounts": 2})
+        await self.create_and_delete_account(BOB)
+        result = await self.restore(at=moment, replace=True)
+        self.assertRegex(" ".join(result.warnings), f"{BOB} is not restored: it was created and .*max_accounts")
         self.assertEqual(await self.store.journal.list_unmerged_sources(), [])
 
     async def test_deleted_mail_stays_out_of_a_mailbox_that_has_more_readers_after_the_restore(self) -> None:
