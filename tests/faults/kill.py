@@ -291,7 +291,14 @@ class KillRun:
         start = self._recovery_started_at = time.monotonic()
         if not self.environment.list_processes():
             await self.environment.start_server()
-        await self.environment.wait_for_service(user=USERS[0])
+        try:
+            await self.environment.wait_for_service(user=USERS[0])
+        except NoAnswer as error:
+            # A kill during the start fails that start. A supervisor then starts the server again.
+            if not self.following_kills or self.environment.list_processes() or "event=start-failed" not in str(error):
+                raise
+            self.environment.start_process()
+            await self.environment.wait_for_service(user=USERS[0])
         await self._wait_for_all_workers(start)
         seconds = time.monotonic() - start
         self._record_recovery(plan, seconds)
