@@ -208,6 +208,9 @@ class LoadGenerator:
         account = user.account
         first = account.highest_uids["INBOX"] + 1
         answer = await session.command(f"UID FETCH {first}:* (UID FLAGS BODY.PEEK[HEADER.FIELDS (X-Letter)])")
+        if not answer.ok:
+            # The answer lacks the messages that cannot be read now. The next call asks for them again.
+            return
         for line in answer.untagged:
             message = oracle.parse_fetch(line)
             # A range that ends with * always contains the last message.
