@@ -174,8 +174,10 @@ class ServerEnvironment:
 
     async def stop(self) -> None:
         """End everything and remove the directory."""
-        is_embedded_running = self.layout is Layout.EMBEDDED and find_running_server(self.state) is not None
-        postmaster = self.find_postmaster() if is_embedded_running else None
+        postmaster = None
+        if self.layout is Layout.EMBEDDED:
+            with contextlib.suppress(NoAnswer):
+                postmaster = self.find_postmaster()
         if self.process is not None and self.process.poll() is None:
             self.process.send_signal(signal.SIGTERM)
             await self._wait_for_first_process(20.0)
