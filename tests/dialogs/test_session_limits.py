@@ -58,3 +58,10 @@ class SessionLimitTests(unittest.TestCase):
         items = b" ".join(b"BINARY.PEEK[1]<%d.1>" % number for number in range(20))
         await self.client.ok(b"UID FETCH 5 (" + items + b")")
         self.assertGreaterEqual(len(turns), 20)
+
+    async def test_more_pipelined_commands_than_a_framer_returns_at_once_are_all_answered(self) -> None:
+        count = 3 * limits.FRAMED_EVENTS_MAX
+        for first in (b"NOOP\r\n", b"IDLE\r\nDONE\r\n"):
+            await self.client.command(first + b"".join(b"p%d NOOP\r\n" % at for at in range(count)) + b"last NOOP")
+            tags = [(await self.client.answer()).split()[0] for _ in range(count + 1)]
+            self.assertEqual(tags, [*(b"p%d" % at for at in range(count)), b"last"])

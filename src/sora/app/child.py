@@ -31,6 +31,7 @@ from sora.core import process_requests as requests
 from sora.core.errors import ConfigurationInvalid, SoraError
 from sora.core.process_requests import RequestMessage
 from sora.embedded.orphaned import EmbeddedPostgresBond
+from sora.net.turns import schedule_turns
 from sora.observe import log as server_log
 from sora.observe.meters import Snapshot
 from sora.observe.metric_sums import encode_changes
@@ -193,6 +194,7 @@ class ChildServer:
         if orders.database is not None:
             self.roles.storage = await self._open_storage(orders)
         await self.roles.start(orders.configuration, self._make_plan(orders))
+        schedule_turns(self._reactor)
         ReactorWatchdog(self._reactor, logs_stacks=not has_trial_settings(orders.configuration)).startService()
         if orders.slot == process_channel.JOBS_SLOT:
             memory_tuning.return_large_blocks(min_size=memory_tuning.LARGE_BODY_MIN)

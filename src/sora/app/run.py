@@ -25,6 +25,7 @@ from sora.app.wiring.state_directory import choose_state_directory
 from sora.config.load import SecretRequirement, load_configuration
 from sora.config.model import Configuration
 from sora.core.errors import ConfigurationInvalid
+from sora.net.turns import schedule_turns
 from sora.observe import log as server_log
 from sora.observe.watchdog import ReactorWatchdog
 
@@ -159,6 +160,7 @@ def _announce_ready(service: ServerService, reactor: Reactor) -> None:
     """Tell the service manager that the server is ready, and start to watch for a blocked reactor."""
     notify_ready()
     executable_memory.warn_of_failing_connections(service.configuration)
+    schedule_turns(reactor)
     # Somebody who only tries sora would take a stack for a crash.
     watchdog = ReactorWatchdog(reactor, logs_stacks=not service.with_demo_account)
     watchdog.setServiceParent(service)  # type: ignore[no-untyped-call]

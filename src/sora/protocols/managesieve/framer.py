@@ -95,13 +95,14 @@ class ManageSieveFramer:
         return len(self._buffer) + self._held
 
     def feed(self, data: bytes) -> list[Event]:
-        """Process octets, and return the events that they complete."""
+        """Process octets, and return the events that they complete, up to `FRAMED_EVENTS_MAX`."""
         events: list[Event] = []
         if self._is_lost:
             return events
         self._buffer += data
         while not self._is_lost and (self._read_literal() if self._literal_left else self._read_line(events)):
-            pass
+            if len(events) >= limits.FRAMED_EVENTS_MAX:
+                break
         return events
 
     def _read_literal(self) -> bool:

@@ -17,6 +17,7 @@ from sora.aio import Reactor
 from sora.core.errors import StorageFull
 from sora.core.limits import UPLOAD_PER_MINUTE_MIN
 from sora.net.listeners import find_peer_ip
+from sora.net.turns import wait_for_next_turn
 from sora.self_service.client_presence import ClientPresence
 from sora.servers.http.connection_limits import CountedHttpChannel, HangUpProtocol, HttpConnectionLimits
 from sora.servers.http.exchange import HttpAnswer, HttpRequestData
@@ -300,6 +301,29 @@ async def _discard_answer(answer: HttpAnswer) -> None:
 class _ApiChannel(CountedHttpChannel):
     requestFactory = _ApiRequest  # type: ignore[assignment]  # noqa: N815  Twisted's name
     _upgraded: UpgradedInput | None = None
+    _failure_log = Logger()
+
+    def requestDone(self, request: http.Request) -> None:  # noqa: N802  Twisted calls it
+        """End a request. One that the client has sent without waiting begins in a later turn of the reactor."""
+        # Twisted parses no input while `paused` is set.
+        self.paused = bool(self.persistent and (self._buffer or any(self._dataBuffer)))
+        super().requestDone(request)  # type: ignore[no-untyped-call]
+        if self.paused:
+            self._networkProducer.pauseProducing()
+            aio.start(self._continue_in_next_turn())
+
+    async def _continue_in_next_turn(self) -> None:
+        await wait_for_next_turn(self.factory.reactor)
+        transport: Any = self.transport
+        if self in self.factory.connections and not transport.disconnecting:
+            self.paused = False
+            if not self._waitingForTransport:
+                self._networkProducer.resumeProducing()
+            try:
+                self.dataReceived(b"")
+            except Exception:  # noqa: BLE001  the boundary, which for other input is the reactor
+                self._failure_log.failure("an HTTP request failed unexpectedly", event="request-broke")
+                transport.abortConnection()
 
     def switch_input(self, request: _ApiRequest) -> UpgradedInput:
         """Return the client's further input, which is not HTTP."""

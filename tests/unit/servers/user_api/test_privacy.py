@@ -80,4 +80,5 @@ class PrivacyTests(UserApiTestCase):
         protocol.dataReceived(
             b"".join(request("GET", f"/user/v1/messages/{self.message}/raw", key=one) for one in asked)
         )
+        self.clock.advance(0)
         self.assertEqual([one.status for one in parse_responses(bytes(transport.value()))], [404, 401, 200, 401])
