@@ -56,6 +56,12 @@ addr = "{host}:{lmtp}"
 addr = "{host}:{pop3}"
 [servers.http_user_api]
 addr = "{host}:{jmap}"
+[servers.https]
+addr = "{host}:{https}"
+type = "http_user_api"
+tls = true
+[servers.managesieve]
+addr = "{host}:{managesieve}"
 [servers.metrics]
 addr = "{host}:{metrics}"
 """
@@ -92,7 +98,7 @@ class SoraServer(Server):
         self._python = Path(sys.executable) if checkout is None else checkout / ".venv/bin/python"
         self._settings = settings
         self._original_workers = self._workers = workers
-        self._metrics_port, self.jmap_port, self._pop3_port = find_free_ports(3)
+        self._metrics_port, self.jmap_port, self.https_port, self.pop3_port, self.managesieve_port = find_free_ports(5)
 
     @property
     def metrics_url(self) -> str:
@@ -102,7 +108,7 @@ class SoraServer(Server):
     @property
     def pop3(self) -> tuple[str, int]:
         """The address for POP3."""
-        return HOST, self._pop3_port
+        return HOST, self.pop3_port
 
     @property
     def pop3s(self) -> tuple[str, int]:
@@ -147,7 +153,9 @@ class SoraServer(Server):
             imap=self.imap_port,
             imaps=self.imaps_port,
             lmtp=self.lmtp_port,
-            pop3=self._pop3_port,
+            pop3=self.pop3_port,
+            https=self.https_port,
+            managesieve=self.managesieve_port,
             pop3s=self.pop3s_port,
             jmap=self.jmap_port,
             metrics=self._metrics_port,

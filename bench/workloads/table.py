@@ -8,6 +8,7 @@ import attrs
 from bench.measurement import Measurement
 from bench.servers.server import RestartCaches
 from bench.workloads.account_search import KINDS, search_account
+from bench.workloads.bystander import FLOODS, wait_beside_busy_clients, wait_beside_neighbour
 from bench.workloads.changes import append, copy_all, expunge_all, move_all, store_all, store_single_flags
 from bench.workloads.clicks import IMAP_KINDS, JMAP_KINDS, click_by_imap, click_by_jmap
 from bench.workloads.deliveries import LARGE, SMALL, deliver, deliver_to_many
@@ -121,6 +122,11 @@ WORKLOADS: dict[str, Workload] = {
         "session", partial(hold_idle_sessions, tls=True), round_count_max=1, includes_proxies=True
     ),
     # The other workloads restart the servers.
+    **{
+        f"bystander-{name}": Workload("NOOP", partial(wait_beside_neighbour, flood=flood), round_count_max=1)
+        for name, flood in FLOODS.items()
+    },
+    "bystander-200": Workload("NOOP", wait_beside_busy_clients, round_count_max=1),
     "bodies-disk": Workload("message", partial(_fetch_bodies, restart=RestartCaches.ALL)),
     "flags-restart": Workload("message", partial(_fetch_flags, restart=RestartCaches.PAGE_CACHE)),
     "envelopes-restart": Workload("message", partial(_fetch_envelopes, restart=RestartCaches.PAGE_CACHE)),
