@@ -60,10 +60,10 @@ def make_web_push_job(services: ServerServices) -> WebPushSender | None:
 
     async def read_states(account: AccountId) -> dict[str, str]:
         objects = await store.object_changes.read_states(account)
-        states = list_states(await views.read_view(account)) | write_object_states(objects)
+        states = await list_states(await views.read_view(account), reactor) | write_object_states(objects)
         states["Quota"] = (await read_quotas(quotas, account, "")).make_state()
         for access in await sharing.list_shared_accounts(account, counted=False):
-            states |= list_shared_states(access, await views.read_view(access.owner, account))
+            states |= await list_shared_states(access, await views.read_view(access.owner, account), reactor)
         return states
 
     client = PushServiceClient(

@@ -12,13 +12,15 @@ from twisted.logger import Logger
 from sora import aio
 from sora.core.errors import SoraError, Temporary
 from sora.rest import problem
-from sora.rest.json_values import to_json_value
+from sora.rest.json_values import list_json_members, to_json_value
 from sora.rest.operation import Operation, OperationReply, OperationRequest, parse_request
 from sora.rest.problem import RETRY_LATER, RequestProblem, make_error_problem
 from sora.servers.http.exchange import HttpAnswer, HttpRequestData
 
 OPERATION_TIMEOUT: Final = 120.0
 """Seconds that an operation may take."""
+_MEMBERS_PER_TURN: Final = 2_000
+"""Members of a list in an answer that are encoded between two pauses."""
 
 
 async def answer_operation(
@@ -45,7 +47,30 @@ async def answer_operation(
         return HttpAnswer(result.status, encode_json(to_json_value(result.value)), headers=headers)
     if isinstance(result, bytes):
         return HttpAnswer(operation.status, result, operation.media_type.encode())
-    return HttpAnswer(operation.status, encode_json(to_json_value(result)))
+    return HttpAnswer(operation.status, await _encode_result(result, clock))
+
+
+async def _encode_result(result: Any, clock: IReactorTime) -> bytes:
+    """Return an operation's result as a line of JSON. Other clients have a turn within its long lists."""
+
+    def is_long(member: Any) -> bool:
+        return isinstance(member, list | tuple) and len(member) > _MEMBERS_PER_TURN
+
+    members = list_json_members(result)
+    if not any(is_long(member) for _, member in members):
+        return encode_json(to_json_value(result))
+    pieces = []
+    for name, member in members:
+        pieces.append(b'%b"%b":' % (b"," if pieces else b"{", name.encode()))
+        if not is_long(member):
+            pieces.append(encode_json(to_json_value(member)).rstrip())
+            continue
+        for at in range(0, len(member), _MEMBERS_PER_TURN):
+            listed = encode_json(to_json_value(member[at : at + _MEMBERS_PER_TURN])).rstrip()
+            pieces += (b"," if at else b"[", listed[1:-1])
+            await aio.sleep(clock, 0)
+        pieces.append(b"]")
+    return b"".join([*pieces, b"}\n"])
 
 
 def parse_call(operation: Operation[Any], request: HttpRequestData, values: Mapping[str, str], body_max: int) -> Any:

@@ -86,7 +86,7 @@ class _MailboxSetter:
         """Return the response."""
         context, command, result = self._context, self._command, self._result
         before = await context.get_view()
-        former_mailboxes = make_known_mailboxes(before)
+        former_mailboxes = await make_known_mailboxes(before, context.budget.pause)
         if command.if_in_state not in (None, write_mailbox_state(former_mailboxes)):
             raise MethodError("stateMismatch", "the mailboxes have changed since the state in ifInState")
         pending = [
@@ -103,7 +103,7 @@ class _MailboxSetter:
         if len(blocked) > 1 and await self._update_together(blocked):
             await self._run_in_rounds([change for change in pending if change.failures is not result.not_updated])
         after = await self._read_view_again()
-        present = make_known_mailboxes(after)
+        present = await make_known_mailboxes(after, context.budget.pause)
         changed = {id for id in former_mailboxes.keys() | present.keys() if former_mailboxes.get(id) != present.get(id)}
         others = {write_id(ObjectKind.MAILBOX, id) for id in changed} - self._touched
         return self._result.to_json(

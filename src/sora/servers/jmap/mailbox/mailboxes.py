@@ -14,6 +14,7 @@ from sora.core.rights import format_rights
 from sora.core.text import fold_letters
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.mailbox_view import MailboxView
+from sora.mail.emails.sliced_work import Pause
 from sora.protocols.jmap.arguments import argument, read_boolean, read_string
 from sora.protocols.jmap.filters import FilterProgram, SortComparator, evaluate_filter, parse_filter, parse_sort
 from sora.protocols.jmap.mailbox_rights import MAY_SHARE, show_rights
@@ -41,6 +42,8 @@ _SORT_ORDERS: Final = {"inbox": 1, "drafts": 2, "sent": 3, "archive": 4, "junk":
 _SORT_ORDER: Final = 10
 _MAILBOX_STEPS: Final = 100
 """Steps of work for showing one mailbox."""
+_HASHED_PER_TURN: Final = 1_000
+"""Mailboxes and entries of their access control lists that are hashed between two pauses."""
 _known_mailboxes: Final[WeakKeyDictionary[AccountView, Mapping[int, KnownMailbox]]] = WeakKeyDictionary()
 _FILTERED: Final = frozenset(("name", "parentId", "role", "isSubscribed"))
 
@@ -188,15 +191,19 @@ async def filter_mailboxes(
     ]
 
 
-def make_known_mailboxes(view: AccountView) -> Mapping[int, KnownMailbox]:
+async def make_known_mailboxes(view: AccountView, pause: Pause) -> Mapping[int, KnownMailbox]:
     """Return what a client that has read all mailboxes knows of them."""
-    mailbox_states = _known_mailboxes.get(view)
-    if mailbox_states is None:
-        mailbox_states = _known_mailboxes[view] = {
-            id: KnownMailbox(box.position, _hash_properties(box.row, view.shares.get(id, ())))
-            for id, box in view.mailboxes.items()
-        }
-    return mailbox_states
+    if view not in _known_mailboxes:
+        mailbox_states, count = {}, 0
+        for id, box in view.mailboxes.items():
+            shares = view.shares.get(id, ())
+            mailbox_states[int(id)] = KnownMailbox(box.position, _hash_properties(box.row, shares))
+            count += 1 + len(shares)
+            if count >= _HASHED_PER_TURN:
+                count = 0
+                await pause()
+        _known_mailboxes[view] = mailbox_states
+    return _known_mailboxes[view]
 
 
 @attrs.frozen
@@ -219,7 +226,8 @@ async def query_mailboxes(context: JmapContext, command: QueryMailboxes) -> dict
     """Answer Mailbox/query."""
     view = await context.get_view()
     ids = await find_mailboxes(context, view, command)
-    return await answer_query(context, command, ids, write_mailbox_state(make_known_mailboxes(view)))
+    known = await make_known_mailboxes(view, context.budget.pause)
+    return await answer_query(context, command, ids, write_mailbox_state(known))
 
 
 async def get_mailboxes(context: JmapContext, command: GetObjects) -> dict[str, Any]:
@@ -233,7 +241,8 @@ async def get_mailboxes(context: JmapContext, command: GetObjects) -> dict[str, 
     await context.budget.spend_work(len(ids))
     existing_ids = context.budget.iterate([id for id in ids if id in by_id], _MAILBOX_STEPS)
     objects = {id: await show_counted_mailbox(context, view, by_id[id], property_names) async for id in existing_ids}
-    return answer_get(context, write_mailbox_state(make_known_mailboxes(view)), ids, objects)
+    known = await make_known_mailboxes(view, context.budget.pause)
+    return answer_get(context, write_mailbox_state(known), ids, objects)
 
 
 METHODS: Final = (

@@ -6,6 +6,7 @@ from typing import Final, Self
 from weakref import WeakKeyDictionary
 
 from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
@@ -52,7 +53,7 @@ _PUSH_STATE_TYPES: Final = ("Mailbox", *(kind.name for kind in OBJECT_TYPES))
 _known_states: Final[WeakKeyDictionary[AccountView, States]] = WeakKeyDictionary()
 
 
-def list_states(view: AccountView) -> States:
+async def list_states(view: AccountView, clock: IReactorTime) -> States:
     """Return the state of each type whose objects are in the mailboxes."""
     states = _known_states.get(view)
     if states is None:
@@ -60,15 +61,15 @@ def list_states(view: AccountView) -> States:
         states = _known_states[view] = {
             "Email": state,
             "Thread": state,
-            "Mailbox": write_mailbox_state(make_known_mailboxes(view)),
+            "Mailbox": write_mailbox_state(await make_known_mailboxes(view, lambda: aio.sleep(clock, 0))),
             "EmailDelivery": write_delivery_state(view.newest_emails),
         }
     return states
 
 
-def list_shared_states(access: SharedAccount, view: AccountView) -> States:
+async def list_shared_states(access: SharedAccount, view: AccountView, clock: IReactorTime) -> States:
     """Return the states of an account that another user shares."""
-    return {f"{write_account_id(access)}/{type}": state for type, state in list_states(view).items()}
+    return {f"{write_account_id(access)}/{type}": state for type, state in (await list_states(view, clock)).items()}
 
 
 def write_object_states(states: Mapping[str, int]) -> States:
@@ -187,11 +188,11 @@ class AccountFollower:
             if not self._subscriptions.add(needed):
                 break
         own, *others = self._views
-        states = list_states(own) | self._object_states
+        states = await list_states(own, self._clock) | self._object_states
         if self._quotas is not None:
             states["Quota"] = self._quotas.make_later_state(own)
         for access, view in zip(shared, others, strict=True):
-            states |= list_shared_states(access, view)
+            states |= await list_shared_states(access, view, self._clock)
         states[_ACCESS] = str(
             [(access.owner, row.id, sorted(row.rights)) for access in shared for row in access.mailboxes]
         )
