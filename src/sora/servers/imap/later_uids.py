@@ -1,8 +1,8 @@
 """Recognises commands that name a message of which their connection was not told yet.
 
-A program may learn a UID from a webhook or another connection. If its COPY skipped that message, the STORE and EXPUNGE
-after it would delete the only copy. So such a command begins with the announcement of new mail. But no way of writing
-"all" may delete or move mail that the client has never seen.
+A program may learn a UID from a webhook or another connection. If its FETCH or COPY skipped that message, the STORE and
+EXPUNGE after it would delete the only copy. So such a command begins with the announcement of new mail. But no way of
+writing "all" may delete or move mail that the client has never seen.
 """
 
 from sora.core.ids import UID_MAX
@@ -22,10 +22,6 @@ def names_later_uids(session: ImapSession, command: object) -> bool:
     numbers: UidSet | None = getattr(command, "numbers", None)
     if numbers is None:
         return False
-    state = selected.mailbox.state
-    if isinstance(command, FetchCommand) and selected.view.is_up_to_date(state.version) and not state.is_behind():
-        # An empty answer loses nothing, so it is not worth a query.
-        return False
     is_naming = False
     for first, last in numbers.ranges:
         is_open = STAR in (first, last) or UID_MAX in (first, last)
@@ -34,10 +30,10 @@ def names_later_uids(session: ImapSession, command: object) -> bool:
             continue
         if is_open and isinstance(command, FetchCommand):
             # That is how clients look for new mail, which the answer announces anyway.
-            return False
+            continue
         may_mean_all = low <= known or low == 1 < high
-        # Libraries join a known UID and the next one into a range. One copy too many destroys nothing.
-        if may_mean_all and (is_open or type(command) is not CopyCommand):
+        # Libraries join a known UID and the next one into a range. Reading one too many destroys nothing.
+        if may_mean_all and (is_open or type(command) not in (CopyCommand, FetchCommand)):
             return False
         is_naming = True
     return is_naming
