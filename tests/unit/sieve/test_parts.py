@@ -1,5 +1,7 @@
 """Tests of which text the `body` test and `extracttext` read (RFC 5173, RFC 5703)."""
 
+from sora.core import limits
+from sora.sieve import match
 from tests.unit.sieve.scripts import ScriptTests
 
 PARTS = b"""\
@@ -90,3 +92,48 @@ class ExtractedTextTests(ScriptTests):
     def test_sieve_extracttext_strips_the_tags_from_html(self) -> None:
         raw = b"Content-Type: text/html\r\n\r\n<meta charset=koi8-r><b>\xe4\xc1</b>"
         self.assertEqual(self.mailboxes('foreverypart { extracttext :first 2 "t"; fileinto "${t}"; }', raw), ["Да"])
+
+
+class LargeTextTests(ScriptTests):
+    """Texts near the limit of what a test reads."""
+
+    requires = "body comparator-i;unicode-casemap"
+
+    def test_end_of_a_part_of_five_megabytes_is_seen(self) -> None:
+        self.assertTrue(self.holds('body :contains "last"', b"Subject: log\r\n\r\n" + b"line\r\n" * 900_000 + b"last"))
+
+    def test_beginning_of_a_part_above_the_limit_is_seen_although_the_cut_divides_a_character(self) -> None:
+        self.patch(limits, "SIEVE_BODY_MAX", 1_000)
+        message = "Subject: log\r\n\r\nGrüße!x!".encode() + b"x" + "ü".encode() * 1_000 + b"last"
+        for transform in (":text", ':content "text"'):
+            self.assertTrue(self.holds(f'body {transform} :contains "Grüße"', message))
+            self.assertFalse(self.holds(f'body {transform} :contains "last"', message))
+
+    def test_each_test_sees_as_much_whatever_other_tests_have_read(self) -> None:
+        self.patch(limits, "SIEVE_BODY_MAX", 1_000)
+        message = b"Content-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\n\r\n" + b"x" * 900 + b"last\r\n--b--\r\n"
+        tests = [f'body {transform} :contains "last"' for transform in (":text", ':content "text"', ':content ""')]
+        self.assertTrue(self.holds(f"allof ({', '.join(tests)})", message))
+
+    def test_long_text_is_folded_once_for_all_rules(self) -> None:
+        message = b"Subject: log\r\n\r\n" + "Grüße\r\n".encode() * 20_000
+        folded: list[str] = []
+
+        def fold(text: str) -> str:
+            folded.append(text)
+            return match.ASCII_CASEMAP.fold(text)
+
+        self.patch(match, "COMPARATORS", {"i;octet": match.Comparator("i;octet", fold, fold)})
+        tests = [
+            f'body {transform} :comparator "i;octet" {kind} "absent"'
+            for transform in (":text", ":raw")
+            for kind in (":contains", ":matches", ":is")
+        ]
+        self.assertFalse(self.holds(f"anyof ({', '.join(tests)})", message))
+        self.assertEqual(len([text for text in folded if len(text) > 1_000]), 1)
+
+    def test_comparators_fold_texts_beyond_ascii(self) -> None:
+        message = "Subject: x\r\n\r\nviele Grüße, ǆ und ﬁx".encode()
+        self.assertTrue(self.holds('body :contains "VIELE GRüßE"', message))
+        self.assertFalse(self.holds('body :contains "GRÜ"', message))
+        self.assertTrue(self.holds('body :comparator "i;unicode-casemap" :contains "GRÜSSE, Ǆ UND FIX"', message))
