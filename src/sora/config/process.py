@@ -90,8 +90,8 @@ class ParsingSection:
     max_time: float = setting(
         in_range(DURATION, 1, 600),
         limits.PARSING_TIME_MAX,
-        "CPU time for parsing one message. A new message that needs more is stored complete, but counts as a "
-        "match in searches of its body.",
+        "CPU time for parsing one message. A new message that needs more is stored complete, but searches that "
+        "depend on its body fail.",
     )
     max_memory: int = setting(
         in_range(SIZE, 67_108_864, 2**40),

@@ -42,7 +42,9 @@ def detect_row_languages(table: TextTable, row: int) -> LanguageSet:
     return detect_languages(table.find_field(row, b"subject") or b"", table.get_value(row, "body_text"))
 
 
-def _make_reader_test(step: keys.TextCriterion) -> Callable[[TextTable, int], bool]:
+def _make_reader_test(
+    step: keys.TextCriterion, known_languages: LanguageSet | None
+) -> Callable[[TextTable, int], bool]:
     """Return a function that tells whether a reader sees the text of a criterion in a row."""
     fields = step.shown_fields
     pieces = list_unchanged_pieces(" ".join(step.list_required_texts()))[:_PIECES_MAX]
@@ -54,7 +56,9 @@ def _make_reader_test(step: keys.TextCriterion) -> Callable[[TextTable, int], bo
     def test(table: TextTable, row: int) -> bool:
         for group, column in ((header_fields, "fields"), (body_fields, "body_text")):
             if group and may_match(table.get_value(row, column)):
-                languages = detect_row_languages(table, row) if step.depends_on_language else ALL_LANGUAGES
+                languages = known_languages
+                if languages is None:
+                    languages = detect_row_languages(table, row) if step.depends_on_language else ALL_LANGUAGES
                 for field in group:
                     if step.occurs_in(fold_for_reader(read_shown_text(table, row, field)), languages):
                         return True
@@ -77,10 +81,13 @@ def list_sections(steps: Sequence[TextStep]) -> list[TextSection]:
     return [section for section in TextSection if columns & set(section.value)] or [TextSection.HEADERS]
 
 
-def make_text_test(step: TextStep) -> Callable[[TextTable, int], bool]:
-    """Return a function that tells whether the texts in a row match. The table must have the `list_sections`."""
+def make_text_test(step: TextStep, languages: LanguageSet | None = None) -> Callable[[TextTable, int], bool]:
+    """Return a function that tells whether the texts in a row match. The table must have the `list_sections`.
+
+    `languages` are those of the message, for a row that has only a piece of it.
+    """
     if keys.is_reader_step(step):
-        return _make_reader_test(step)
+        return _make_reader_test(step, languages if step.depends_on_language else None)
     needle, name = encode_text(step.needle), find_field_name(step)
     if name is not None:
         field = encode_text(name)

@@ -32,7 +32,7 @@ class FileNameTests(SynchronousTestCase):
                 raw = make_message(charset, field % name.encode(charset) + b"\r\n\r\nwords")
                 self.assertEqual(show_message(raw).parts[1].name, name)
                 self.assertEqual([part.name for part in build_tree(parse_message(raw)).children or ()], ["", name])
-                for texts in (make_search_texts(raw), decode_whole_text(raw)):
+                for texts in (make_search_texts(raw), decode_whole_text(raw)[0]):
                     self.assertEqual(texts.fields[SearchField.FILE_NAMES.value], fold_text(name))
                     self.assertIn(fold_text(name), texts.header_text)
 

@@ -8,16 +8,18 @@ from twisted.internet.defer import fail
 from twisted.trial import unittest
 
 from sora.core import criteria as keys
-from sora.core.errors import TooCostly
+from sora.core.errors import BodyUnavailable, TooCostly
 from sora.core.limits import MIME_DEPTH_MAX, MIME_PARTS_MAX
 from sora.core.mailbox.view import SessionView
+from sora.core.word_patterns import WordMatch
 from sora.mail.reading.part_reader import run_at_once
-from sora.mail.searching import in_bodies
+from sora.mail.searching import body_matching, in_bodies
 from sora.mail.searching.indexed import IndexedTextSearch
 from sora.mail.searching.searcher import Searcher
 from sora.mime import whole_text
 from sora.mime.describe import make_description, make_minimal_description
 from sora.mime.parse import SHOWN_STRUCTURE
+from sora.storage.transfers.budget import MemoryClaim, MessageMemory
 from tests.budget.call_counting import count_calls
 from tests.contract.mail import message, new_body
 from tests.unit.mail.fixture import MailFixture
@@ -52,9 +54,12 @@ class BodySearchTests(unittest.SynchronousTestCase):
         self.fixture.deliver(body=attrs.evolve(new_body(raw), description=describe(raw)))
 
     def search(self, *steps):
+        return self.fixture.get_result(self.start_search(*steps))
+
+    def start_search(self, *steps):
         mailbox = self.fixture.open()
         view = SessionView(mailbox.version, recent_from=1)
-        return self.fixture.get_result(self.searcher.search(mailbox, view, keys.SearchCriteria(steps)))
+        return self.searcher.search(mailbox, view, keys.SearchCriteria(steps))
 
     def assert_only_their_texts_are_found(self, count):
         uids = list(range(1, count + 1))
@@ -81,14 +86,14 @@ class BodySearchTests(unittest.SynchronousTestCase):
 
     def test_search_in_header_fields_does_not_parse_the_parts(self):
         header, step = b"Subject: many\r\n", keys.TextCriterion(keys.SearchField.SUBJECT, "many")
-        few, many = (partial(in_bodies.match_whole_text, header + make_wide_message(n), [step]) for n in (1, 200))
+        few, many = (partial(body_matching.match_whole_text, header + make_wide_message(n), [step]) for n in (1, 200))
         self.assertEqual([few(), many()], [[True], [True]])
         self.assertEqual(count_calls(many), count_calls(few))
 
     def test_header_of_a_cut_message_is_read_in_the_charset_of_its_text(self):
         part = b"--b\r\nContent-Type: text/plain; charset=koi8-r\r\n\r\ntext\r\n--b--\r\n"
         raw = "Subject: привет\r\n".encode("koi8-r") + MULTIPART % b"b" + part
-        self.assertEqual(in_bodies.match_whole_text(raw, [keys.HeaderCriterion("subject", "привет")]), [True])
+        self.assertEqual(body_matching.match_whole_text(raw, [keys.HeaderCriterion("subject", "привет")]), [True])
 
     def test_messages_are_searched_in_portions(self):
         self.patch(in_bodies, "_RESULTS_AT_ONCE", 4)
@@ -100,27 +105,60 @@ class BodySearchTests(unittest.SynchronousTestCase):
         self.deliver(make_wide_message(3), make_minimal_description)
         self.assert_only_their_texts_are_found(1)
 
-    def assert_only_the_header_rules_out(self):
-        self.assertEqual(self.search(body("latecomer")), [1])
-        self.assertEqual(self.search(body("absent"), NOT), [1])
-        self.assertEqual(self.search(keys.TextCriterion(keys.SearchField.SUBJECT, "other")), [])
-        self.assertEqual(self.search(keys.HeaderCriterion("x-none", ""), body("latecomer"), BOTH), [])
-
-    def test_message_that_is_still_too_costly_is_not_missed_and_is_parsed_only_once(self):
-        attempts = []
+    def watch_bodies(self, before_parsing):
+        """Call a function before each body is parsed; it may return a failed Deferred."""
 
         def parse(function, raw, *arguments):
-            if function is not in_bodies.match_whole_text:
-                return run_at_once(function, raw, *arguments)
-            attempts.append(raw)
-            return fail(TooCostly("too slow"))
+            failure = before_parsing() if function is body_matching.match_whole_text else None
+            return run_at_once(function, raw, *arguments) if failure is None else failure
 
         self.open_searcher(parse)
-        self.deliver(b"Subject: costly\r\n" + make_wide_message(3), make_minimal_description)
-        self.assert_only_the_header_rules_out()
-        self.assertEqual(len(attempts), 1)
 
-    def test_message_with_more_parts_than_a_search_reads_is_not_missed(self):
+    def test_search_that_depends_on_a_too_costly_message_fails_and_names_it(self):
+        self.watch_bodies(lambda: fail(TooCostly("too slow")))
+        self.deliver(message(text="latecomer"))
+        self.deliver(b"Subject: costly\r\n" + make_wide_message(3), make_minimal_description)
+        logged = []
+        self.patch(in_bodies.log, "observer", logged.append)
+        for steps in ((body("absent"),), (body("absent"), NOT)):
+            error = self.failureResultOf(self.start_search(*steps), BodyUnavailable).value
+            self.assertEqual(str(error), "the message with UID 2 in INBOX cannot be searched: too slow")
+        self.assertEqual([(line["uid"], line["mailbox"]) for line in logged], [(2, "INBOX")] * 2)
+        self.assertEqual(self.search(keys.HeaderCriterion("x-none", ""), body("absent"), BOTH), [])
+
+    def test_killed_process_is_not_remembered(self):
+        failures = [TooCostly("the end of its process")]
+        self.watch_bodies(lambda: fail(failures.pop()) if failures else None)
+        self.deliver(make_wide_message(3), make_minimal_description)
+        self.failureResultOf(self.start_search(body("absent")), BodyUnavailable)
+        self.assert_only_their_texts_are_found(1)
+
+    def test_text_beyond_the_searched_parts_counts_as_no_text(self):
         self.patch(whole_text, "_SEARCHED_STRUCTURE", SHOWN_STRUCTURE)
         self.deliver(make_wide_message(MIME_PARTS_MAX))
-        self.assert_only_the_header_rules_out()
+        self.deliver(make_deep_message(MIME_DEPTH_MAX + 1))
+        self.assertEqual(self.search(body("absent")), [])
+        self.assertEqual(self.search(body("absent"), NOT), [1, 2])
+
+    def test_body_that_its_header_rules_out_is_not_parsed(self):
+        self.watch_bodies(lambda: self.fail("a body is parsed"))
+        for subject in (b"night", "Grüße".encode()):
+            self.deliver(b"From: kim@example.net\r\nSubject: %b\r\n" % subject + make_wide_message(MIME_PARTS_MAX))
+        sender = keys.TextCriterion(keys.SearchField.FROM, "nobody")
+        self.assertEqual(self.search(sender), [])
+        self.assertEqual(self.search(sender, NOT), [1, 2])
+        self.assertEqual(self.search(sender, body("latecomer"), BOTH), [])
+        self.assertEqual(self.search(keys.make_word_criterion(keys.SearchField.FROM, ["nobody"], WordMatch.LOOSE)), [])
+
+    def test_memory_is_returned_after_each_page(self):
+        claim, held = MemoryClaim(MessageMemory()), []
+        self.watch_bodies(lambda: held.append(claim.octets))
+        self.fixture.deliver(body=new_body(message(text="word " * 60_000), body_text="", text_complete=False))
+
+        async def search():
+            with claim:
+                await self.start_search(body("absent"))
+                held.append(claim.octets)
+
+        self.fixture.get_result(search())
+        self.assertEqual([octets > 0 for octets in held], [True, False])
