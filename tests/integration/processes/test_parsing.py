@@ -21,6 +21,7 @@ from sora.app.processes.parsing_pool import COPY_PIECE_MAX, IDLE_MAX, WAIT_MAX, 
 from sora.config.process import ParsingSection
 from sora.core.errors import Busy, TooCostly
 from sora.core.limits import PARSED_INLINE_MAX
+from sora.jobs.text_index import build_folded_segment
 from sora.mail.filtering.compiled_scripts import compile_outline, compile_source, run_scripts, strip_steps
 from sora.mail.filtering.script_facts import SpamVerdictReader
 from sora.mail.storing.described_body import describe_body
@@ -29,6 +30,7 @@ from sora.observe.meters import read_value
 from sora.sieve.actions import FactsUnanswered, MailboxExistsFact
 from sora.sieve.parse import ScriptInvalid
 from sora.sieve.run import ScriptRunContext, ScriptSource, execute_scripts
+from sora.storage.word_index import build_word_index
 from tests.unit.sieve.scripts import NOW
 
 reactor: Any = _reactor
@@ -245,6 +247,13 @@ class ParsingTests(unittest.TestCase):
         with self.assertRaisesRegex(TooCostly, "bytes of memory"):
             await pool.run(take_memory, LARGE)
         self.assertEqual(await pool.run(process_of, LARGE), self.starter.started[-1])
+
+    async def test_numpy_does_not_count_towards_the_memory_limit_which_still_holds_afterwards(self) -> None:
+        pool = self.make(max_memory=1 << 26)
+        self.assertEqual(await pool.run(build_folded_segment, b"word", [4]), build_folded_segment(b"word", [4]))
+        with self.assertRaisesRegex(TooCostly, "bytes of memory"):
+            await pool.run(take_memory, LARGE)
+        self.assertTrue(await pool.run(build_word_index, b"", []))
 
     async def test_parsing_job_is_retried_after_its_process_is_killed(self) -> None:
         self.assertEqual(await self.pool.run(die_until, LARGE, 1, self.mktemp()), len(LARGE))

@@ -36,6 +36,11 @@ _OOM_SCORE: Final = 500
 """If memory runs out, the kernel kills this process before a worker or PostgreSQL."""
 _NEW_OBJECTS_MAX: Final = 200_000
 """New objects after which Python looks for unused ones that refer to each other."""
+_LIBRARIES: Final = dict.fromkeys(
+    ("sora.jobs.text_index.build_folded_segment", "sora.storage.word_index.build_word_index"),
+    "sora.core.signature_tables",
+)
+"""The functions that need numpy, and their module that imports it. numpy reserves more than 100 MB of address space."""
 _IGNORED_SIGNALS: Final = ("SIGTERM", "SIGINT", "SIGHUP", "SIGUSR1", "SIGUSR2")
 """Signals that are sent to all processes of a server. This process ends when its worker closes the channel instead."""
 
@@ -162,6 +167,7 @@ class ParsingProcess:
             outcome = ParsingOutcome.RETURNED
             try:
                 function, *arguments = _unpickle_call(call)
+                self._import_library(function, order)
                 # Unpickling imports modules, which would take many seconds with a low priority on a busy host.
                 self._lower_priority(to_lowest=order.is_lowest_priority)
                 result = function(data, *arguments)
@@ -180,6 +186,17 @@ class ParsingProcess:
             return ParsingOutcome.OUT_OF_MEMORY, 0
         finally:
             self._set_limits(0.0, None)
+
+    def _import_library(self, function: Any, order: ParsingOrder) -> None:
+        """Import the large library that a function needs, outside of the memory that is meant for its work."""
+        library = _LIBRARIES.get(f"{getattr(function, '__module__', '')}.{getattr(function, '__name__', '')}")
+        if library is None or library in sys.modules or self._own_memory is None:
+            return
+        self._set_limits(order.seconds, None)
+        before = _read_address_space() or 0
+        import_module(library)
+        self._own_memory += max((_read_address_space() or 0) - before, 0)
+        self._set_limits(order.seconds, order.memory)
 
     def _lower_priority(self, *, to_lowest: bool) -> None:
         """Lower the priority for good; `to_lowest`: run only while no other process wants the processor."""
