@@ -89,6 +89,9 @@ class WebClientTests(TestCase):
         later = format_datetime(datetime.now(UTC) + timedelta(hours=1), usegmt=True)
         self.assertApproximates(parse_retry_after(later), 3_600.0, 600.0)
 
+    def test_http_retry_after_header_in_the_form_of_asctime_is_in_utc(self) -> None:
+        self.assertApproximates(parse_retry_after((datetime.now(UTC) + timedelta(hours=1)).ctime()), 3_600.0, 600.0)
+
 
 class LookupTests(TestCase):
     async def test_simultaneous_lookups_share_an_answer_only_for_the_same_name_and_later_ones_ask_again(self) -> None:

@@ -116,6 +116,12 @@ class WebhookClientTests(unittest.TestCase):
         failure = await self.client.post_event(SimpleNamespace(url=self.sink.url, secrets=SECRETS), EVENT)
         self.assertEqual((failure.status, failure.retry_after), (429, 7.0))
 
+    async def test_retry_after_counts_although_the_body_does_not_arrive(self) -> None:
+        self.patch(webhook_client, "_REST_TIMEOUT", 0.05)
+        self.answer_with(b"HTTP/1.1 429 Slow Down\r\nRetry-After: 7\r\nContent-Length: 9\r\n\r\n")
+        failure = await self.client.post_event(SimpleNamespace(url=self.sink.url, secrets=SECRETS), EVENT)
+        self.assertEqual((failure.status, failure.retry_after), (429, 7.0))
+
     async def test_limit_of_header_lines_begins_anew_with_each_answer_of_a_kept_connection(self) -> None:
         self.answer_with(b"HTTP/1.1 204 No Content\r\n" + b"X-Field: value\r\n" * 100 + b"\r\n")
         self.assertEqual([await self.post_event() for _ in range(5)], [None] * 5)
