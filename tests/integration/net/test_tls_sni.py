@@ -3,6 +3,7 @@
 import contextlib
 import socket
 import ssl
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +12,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from sora.net import tls_state
+from sora.net import tls, tls_state
 from sora.net.tls import FILE_CHECK_INTERVAL, ClientCertificateRules, ServerCertificates
 from tests.integration.net.transports import SteppedReactorCase
 from tests.unit.net.authorities import ROOT, UNRELATED, Authority
@@ -103,6 +104,18 @@ class SniTests(TwoCertificateCase, SynchronousTestCase):
         self.assertEqual(self.served("one.shop.example"), ORG.pem)
         before.send(b"still here")
         self.assertEqual(self.read(before, 10), b"still here")
+
+    def test_sni_name_beyond_ascii_is_refused_without_a_traceback(self) -> None:
+        reported: list[Any] = []
+        self.patch(sys, "unraisablehook", reported.append)
+        tls._ignore_unreadable_host_names.__wrapped__()
+        hello, received = ssl.MemoryBIO(), ssl.MemoryBIO()
+        with contextlib.suppress(ssl.SSLWantReadError):
+            ssl.create_default_context().wrap_bio(ssl.MemoryBIO(), hello, server_hostname="xx.example").do_handshake()
+        received.write(hello.read().replace(b"xx.example", "ü.example".encode()))
+        server = self.certificates.ssl_context().wrap_bio(received, ssl.MemoryBIO(), server_side=True)
+        self.assertNotIsInstance(self.assertRaises(ssl.SSLError, server.do_handshake), ssl.SSLWantReadError)
+        self.assertEqual(reported, [])
 
     # Covers T6 of docs/develop/test-cases.md.
     def test_unknown_sni_names_are_not_cached(self) -> None:
