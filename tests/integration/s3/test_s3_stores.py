@@ -5,6 +5,7 @@ from datetime import timedelta
 from typing import Any
 
 from twisted.internet import reactor
+from twisted.logger import capturedLogs
 
 from sora import aio, web_client
 from sora.config.secret import Secret
@@ -527,10 +528,12 @@ class ClockAndEndpointTests(StoreCase):
         self.patch(web_client, "GAIResolver", lambda *_: names)
         endpoint = self.server.endpoint.replace("127.0.0.1", "s3.store.test")
         store = self.store(endpoint=endpoint, path_style=None, bucket="other")
+        logged = self.enterContext(capturedLogs())
         for _ in range(2):
             self.assertIn("NoSuchBucket", str(await self.refused(store.put("domain/a", DATA), S3Refused)))
             self.assertEqual(self.verbs(), ["PUT", "PUT"])
         self.assertEqual(store.peculiarities, [])
+        self.assertNotIn("store-way", [line.get("event") for line in logged])
 
     async def test_s3_client_reports_unavailable_if_the_endpoint_name_does_not_resolve(self) -> None:
         names = FakeResolver()

@@ -36,10 +36,6 @@ class StorePeculiarities:
             self._known[way] = None
             log.info("about the object store: {way}", event="store-way", way=way.value)
 
-    def forget(self, way: StorePeculiarity) -> None:
-        """Remove a difference that was recorded by mistake."""
-        self._known.pop(way, None)
-
     def list_descriptions(self) -> list[str]:
         """Return a sentence for each difference, in the order in which they were learned."""
         return [peculiarity.value for peculiarity in self._known]

@@ -181,6 +181,8 @@ class S3Requests:
         self._resends = ResendBudget(settings.resend_percent)
         self._base = make_base_url(settings)
         self._is_base_proven = uses_path_style(settings)
+        self._tries_path = False
+        """Whether the bucket is named in the path, because its own host name has failed."""
         """Whether a successful response has shown that `_base` is the bucket's URL."""
         self._has_answered = False
         self._last_trouble: Exception | None = None
@@ -344,7 +346,8 @@ class S3Requests:
             outcome = "good"
             # A missing object proves nothing: a server that does not know the bucket's name takes the start of the key
             # for it.
-            self._is_base_proven = self._is_base_proven or reply.status < 300
+            if reply.status < 300 and not self._is_base_proven:
+                self._keep_base()
         except NoAnswer as error:
             outcome, self._last_trouble = "silent", error
             self._http.drop_idle_connections()
@@ -460,9 +463,9 @@ class S3Requests:
             return "clock"
         if error.s3_code == "NoSuchBucket" and self._seek_by_path():
             return "address"
-        if not self._is_base_proven and StorePeculiarity.BY_PATH in self.peculiarities:
+        if not self._is_base_proven and self._tries_path:
             # The missing host name was not the cause, so the next request uses the bucket's own host name again.
-            self.peculiarities.forget(StorePeculiarity.BY_PATH)
+            self._tries_path = False
             self._base = make_base_url(self._settings)
         return None
 
@@ -471,11 +474,17 @@ class S3Requests:
 
         Return False if that was done before.
         """
-        if self._is_base_proven or StorePeculiarity.BY_PATH in self.peculiarities:
+        if self._is_base_proven or self._tries_path:
             return False
-        self.peculiarities.learn(StorePeculiarity.BY_PATH)
+        self._tries_path = True
         self._base = make_base_url(self._settings, path=True)
         return True
+
+    def _keep_base(self) -> None:
+        """Keep the present way to name the bucket, by which a request has succeeded."""
+        self._is_base_proven = True
+        if self._tries_path:
+            self.peculiarities.learn(StorePeculiarity.BY_PATH)
 
     def _make_url(self, request: S3Request) -> str:
         path = quote(request.key, safe="/-_.~")
