@@ -101,7 +101,7 @@ def show_accounts(
             "isReadOnly": False,
             "accountCapabilities": {
                 **{name: described.get(name, {}) for name in names},
-                PRINCIPAL_OWNER: describe_owner(user.account),
+                **({PRINCIPAL_OWNER: describe_owner(user.account)} if PRINCIPALS in names else {}),
             },
         }
     }
@@ -139,6 +139,7 @@ def show_session(
     session = {
         "capabilities": {name: on_server.get(name, {}) for name in sorted({*names, *on_server})},
         "accounts": show_accounts(user, services, names, shared_accounts),
+        # RFC 8620 2 advises against an entry for the core, but mujmap reads no session without one.
         "primaryAccounts": dict.fromkeys(names, write_id(ObjectKind.ACCOUNT, user.account)),
         "username": user.address,
     }

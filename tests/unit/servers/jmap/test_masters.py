@@ -273,6 +273,19 @@ class WorkTests(MasterTestCase):
         self.assertEqual([one["email"] for one in self.method("Identity/get")["list"]], [ANN])
         self.assertEqual(self.refused(self.make_draft(**{"from": [{"email": BOB}]}))["type"], "forbiddenFrom")
 
+    def test_master_is_promised_only_what_it_may_do(self) -> None:
+        self.method("Mailbox/set", create={"k": {"name": "Done"}})
+        self.successResultOf(self.store.sending_rights.grant_right(self.ids[BOB], ANN, as_member=False))
+        created = self.method("Identity/set", create={"team": {"email": BOB}, "own": {"email": ANN}})["created"]
+        self.become_master()
+        shown = {one["id"] for one in self.method("Identity/get")["list"]}
+        self.assertEqual([created[name]["id"] in shown for name in ("team", "own")], [False, True])
+        rights = [one["myRights"] for one in self.method("Mailbox/get")["list"]]
+        self.assertEqual({one[name] for one in rights for name in ("mayRename", "mayDelete")}, {False})
+        opened = self.open_session(f"{ANN}*desk").json
+        [account] = opened["accounts"].values()
+        self.assertLessEqual(account["accountCapabilities"].keys(), opened["capabilities"].keys())
+
     def test_master_cannot_download_a_filter_script(self) -> None:
         self.call_ok("PUT", "/filters/main", {"script": "keep;"})
         [script] = self.method("SieveScript/get")["list"]

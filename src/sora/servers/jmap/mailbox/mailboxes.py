@@ -112,6 +112,8 @@ async def show_counted_mailbox(
 ) -> dict[str, Any]:
     """Return a mailbox as an object, with the counts that are among the properties."""
     mailbox_object = show_mailbox(view, box, property_names)
+    if context.user.is_master and "myRights" in mailbox_object:
+        mailbox_object["myRights"] |= {"mayRename": False, "mayDelete": False}
     if property_names.intersection(COUNTS):
         # They depend only on the flags of messages in this mailbox, so they change only with it.
         counts = zip(COUNTS, attrs.astuple(await box.count(context.budget.pause)), strict=True)
