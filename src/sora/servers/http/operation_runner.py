@@ -59,7 +59,7 @@ async def _encode_result(result: Any, clock: IReactorTime) -> bytes:
     members = list_json_members(result)
     if not any(is_long(member) for _, member in members):
         return encode_json(to_json_value(result))
-    pieces = []
+    pieces: list[bytes] = []
     for name, member in members:
         pieces.append(b'%b"%b":' % (b"," if pieces else b"{", name.encode()))
         if not is_long(member):
