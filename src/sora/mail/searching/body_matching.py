@@ -1,6 +1,7 @@
 """Decides criteria by the octets of a message. These functions run in a parsing process if the message is large."""
 
 from collections.abc import Iterable, Iterator, Sequence
+from io import BytesIO
 from typing import Final
 
 import attrs
@@ -40,6 +41,12 @@ def match_header(header: bytes, steps: Sequence[TextStep]) -> list[bool | None]:
         return None if matches and isinstance(step, keys.TextCriterion) and step.depends_on_language else matches
 
     return list(map(decide, steps))
+
+
+def match_headers(joined: bytes, sizes: Sequence[int], steps: Sequence[Sequence[TextStep]]) -> list[list[bool | None]]:
+    """Do as `match_header` for headers that follow each other, each with its own criteria."""
+    stream = BytesIO(joined)
+    return [match_header(stream.read(size), asked) for size, asked in zip(sizes, steps, strict=True)]
 
 
 def match_whole_text(raw: bytes, steps: Sequence[TextStep]) -> list[bool]:
