@@ -240,6 +240,7 @@ class RestoredCellCase(LookupCase):
             await writer.write_everything()
 
     def lose_accounts(self) -> None:
+        self.sql("two", "DELETE FROM holds")
         self.sql("two", "DELETE FROM messages; DELETE FROM accounts WHERE id > 0; DELETE FROM leases WHERE holder = ''")
         self.sql("two", "UPDATE bodies SET condemned_at = now()")
         self.note_restore("two")

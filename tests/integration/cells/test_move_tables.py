@@ -3,6 +3,7 @@
 from typing import Final
 
 from sora.storage.postgres.schema.moved_tables import BODY_TABLES, DERIVED_TABLES, LOCAL_TABLES, MOVED_TABLES
+from sora.storage.postgres.schema.restored_tables import RestoreClass, list_tables
 from tests.integration.database import DatabaseTests
 
 TABLES: Final = """
@@ -20,6 +21,10 @@ class MoveTableTests(DatabaseTests):
         self.assertEqual(
             sorted(name for (name,) in self.sql(TABLES)), declared, "see storage/postgres/schema/moved_tables.py"
         )
+
+    async def test_every_database_table_declares_what_a_whole_restore_does_with_its_later_rows(self) -> None:
+        tables, declared = sorted(name for (name,) in self.sql(TABLES)), sorted(list_tables(*RestoreClass))
+        self.assertEqual(tables, declared, "see storage/postgres/schema/restored_tables.py")
 
     async def test_account_move_copies_tables_in_dependency_order(self) -> None:
         for table, parent in self.sql(REFERENCES):

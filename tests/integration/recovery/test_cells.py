@@ -61,9 +61,10 @@ class CellCase(RestoredCellCase):
 
 
 class MovedAccountTests(CellCase):
-    async def lose_mail_after_a_move(self) -> None:
+    async def lose_mail_after_a_move(self, held_for: str | None = None) -> None:
         await self.take_snapshot("two")
         await self.move("two")
+        await self.two.recoveries.set_hold((await self.two.accounts.read_account(ADDRESS)).id, held_for)
         await self.two.messages.insert([new_message(self.inbox, message("later"))])
         await self.write_journal("two")
         self.lose_accounts()
@@ -83,6 +84,12 @@ class MovedAccountTests(CellCase):
         await self.one.messages.remove(self.inbox, await self.read_uids(), self.actor)
         self.sql("one", FORGET_DELETIONS)
         self.assertEqual((await self.import_objects("two")).messages, 0)
+
+    @long_test
+    async def test_revived_account_gets_the_hold_from_after_its_move(self) -> None:
+        await self.lose_mail_after_a_move(held_for="case 17")
+        await self.import_objects("two")
+        self.assertEqual((await self.one.accounts.read_account(ADDRESS)).held_for, "case 17")
 
     @long_test
     async def test_import_is_incomplete_until_it_can_open_the_cell_of_an_account(self) -> None:

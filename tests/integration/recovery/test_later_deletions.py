@@ -67,14 +67,24 @@ class DeletedMailTests(InstallationCase):
             self.assertEqual((bob.status, bob.messages), (AccountStatus.DELETED, 1))
             self.assertIsNotNone(await self.store.credentials.find_main_hash(bob.id))
 
-    async def test_later_deleted_account_with_the_address_of_another_is_named_and_holds_nothing_up(self) -> None:
+    async def test_later_deleted_account_with_a_taken_or_freed_address_is_restorable_under_another_name(self) -> None:
         await self.store.accounts.add_alias(self.ann, BOB)
         moment = await self.write_journal()
         await self.store.accounts.remove_alias(self.ann, BOB)
-        await self.create_and_delete_account(BOB)
-        result = await self.restore(at=moment, replace=True)
-        self.assertIn(f"{BOB} is not restored: it was created and deleted later", " ".join(result.warnings))
+        accounts = []
+        for address in (BOB, f"carl@{DOMAIN}"):
+            await self.create_account(address, aliases=[f"old.{address}"])
+            await self.deliver("contract", to=address)
+            accounts.append(await self.store.accounts.read_account(address))
+            await self.store.accounts.set_status(accounts[-1].id, AccountStatus.DELETED)
+        await self.store.accounts.release_addresses([f"carl@{DOMAIN}", f"old.carl@{DOMAIN}"])
+        for _ in range(2):
+            self.assertEqual((await self.restore(at=moment, replace=True)).losses, [])
         self.assertEqual(await self.store.journal.list_unmerged_sources(), [])
+        for former in accounts:
+            row = await self.store.accounts.read_account(f"recovered-{former.permanent_id[:8]}@{DOMAIN}")
+            self.assertEqual((row.status, row.messages), (AccountStatus.DELETED, 1))
+            await self.store.accounts.set_status(row.id, AccountStatus.ACTIVE)
 
     async def create_and_delete_account(self, address: str) -> None:
         await self.store.accounts.set_status(await self.create_account(address), AccountStatus.DELETED)
@@ -91,14 +101,17 @@ class DeletedMailTests(InstallationCase):
         self.assertEqual(statuses, [AccountStatus.DELETED, AccountStatus.DELETED, AccountStatus.ACTIVE])
         self.assertEqual(await self.store.journal.list_unmerged_sources(), [])
 
-    async def test_later_deleted_account_of_a_full_organisation_is_named_and_holds_nothing_up(self) -> None:
+    async def test_later_deleted_account_of_a_full_organisation_is_a_loss_until_the_import(self) -> None:
         await self.store.domains.set_terms(DOMAIN, {"max_accounts": 1})
         moment = await self.write_journal()
         await self.store.domains.set_terms(DOMAIN, {"max_accounts": 2})
         await self.create_and_delete_account(BOB)
         result = await self.restore(at=moment, replace=True)
-        self.assertRegex(" ".join(result.warnings), f"{BOB} is not restored: it was created and .*max_accounts")
-        self.assertEqual(await self.store.journal.list_unmerged_sources(), [])
+        self.assertRegex(" ".join(result.warnings), f"{BOB}: .*max_accounts")
+        self.assertRegex(" ".join(result.losses), "run `sora-admin import-s3`")
+        await self.store.domains.set_terms(DOMAIN, {"max_accounts": 2})
+        self.assertTrue((await self.import_objects()).complete)
+        self.assertEqual((await self.store.accounts.read_account(BOB)).status, AccountStatus.DELETED)
 
     async def test_deleted_mail_stays_out_of_a_mailbox_that_has_more_readers_after_the_restore(self) -> None:
         await self.create_account(BOB)
@@ -117,7 +130,7 @@ class DeletedMailTests(InstallationCase):
         await self.deliver_and_expunge("lost", is_uploaded=True)
         await self.stored.delete([key for (key,) in self.sql("SELECT object_key FROM bodies WHERE stored")])
         result = await self.restore(at=moment, replace=True)
-        self.assertIn(f"{ANN}: later deleted messages without a body: 1", result.warnings)
+        self.assertIn(f"{ANN}: later deleted messages without a body: 1", result.losses)
         self.assertEqual(await self.store.journal.list_unmerged_sources(), [])
 
 

@@ -223,7 +223,8 @@ class AccountRestore(MailRestore):
             return False
         result.created, result.not_restored = True, list_lost_parts(by_rebuild=False)
         login = await self._source.accounts.find_login_account(former.address)
-        aliases, problems = await owners.select_aliases(former, former.aliases)
+        kept = [alias for alias in former.aliases if find_released_address(alias) is None]
+        aliases, problems = await owners.select_aliases(former, kept)
         result.problems += problems
         admitted = attrs.evolve(former, aliases=tuple(aliases))
         await self._restore_settings(admitted, account, login.credentials if login is not None else (), result)

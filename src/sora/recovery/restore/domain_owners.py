@@ -34,6 +34,12 @@ class DomainOwnerCheck:
         if (obstacle := await self._find_obstacle(former, _get_domain(former.address))) is not None:
             raise BackupFailed(f"{former.address} is not restored: {obstacle}. {advice}")
 
+    async def has_other_owner(self, former: AccountRow) -> bool:
+        """Tell whether the domain of an account's primary address is here, and may have another owner."""
+        domain = _get_domain(former.address)
+        is_here = await self._target.domains.find_organisation(domain) is not None
+        return is_here and await self._find_obstacle(former, domain) is not None
+
     async def select_aliases(self, former: AccountRow, aliases: Iterable[str]) -> tuple[list[str], list[str]]:
         """Return the aliases that an account may get, and a problem for each other one."""
         admitted = []

@@ -21,7 +21,8 @@ first row that fits counts:
 | has other accounts       | `--replace`       | the latest state in the place                        |
 
 Later mail and accounts are then added, except with `--without-later-mail` or `--rehearse`; a cell leaves them for
-`import-s3`. Other later changes are undone, and sign-ins end. Mail that has left or was cancelled stays so.
+`import-s3`. Later records and legal holds stay. Other later changes are undone, and sign-ins end. Mail that has left or
+was cancelled stays so. `storage/postgres/schema/restored_tables.py` has the class of each table.
 """
 
 from collections.abc import Iterator, Sequence
@@ -170,13 +171,17 @@ class RestorePlan:
     has_later_state: bool = False
 
     def describe_steps(self) -> list[str]:
-        """Return a line for each step, and one for the later mail."""
+        """Return a line for each step, and lines for the later records and mail."""
         lines = [step.action.value.format(state=_name_state(step.state)) for step in self.steps]
-        return [*lines, _LATER_MAIL[self.steps[-1].later_mail]] if self.has_later_state else lines
+        return [*lines, _LATER_RECORDS, _LATER_MAIL[self.steps[-1].later_mail]] if self.has_later_state else lines
 
 
+_LATER_RECORDS: Final = "keep later legal holds, and the later records that can be read"
 _LATER_MAIL: Final = {
-    LaterMail.EXPECTED: "add later mail and accounts, and bring the outgoing queue up to date",
+    LaterMail.EXPECTED: (
+        "add later mail and accounts as far as the restored quotas and limits allow,"
+        " and bring the outgoing queue up to date"
+    ),
     LaterMail.POSTPONED: "leave later mail and accounts for `sora-admin import-s3`",
     LaterMail.DECLINED: "leave out later mail and accounts, and later mail that waits to be sent",
 }
