@@ -27,7 +27,7 @@ trap 'tail -n 30 /var/log/sora.log /var/log/mail.log >&2' EXIT
 for _ in $(seq 240); do admin health 2> /dev/null && break; sleep 0.5; done
 echo a-long-secret | admin accounts create --email boss@example.org --password-stdin
 echo a-long-secret | admin accounts create --email ann@example.org --password-stdin
-admin accounts update --email ann@example.org --add-alias info@example.net
+admin accounts update --email ann@example.org --add-alias info@example.net --new-domain
 quickstart example.net --email you
 admin sieve put --email ann@example.org --activate - <<'END'
 require "vacation";

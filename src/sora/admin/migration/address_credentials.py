@@ -10,6 +10,7 @@ from typing import Any, Final
 import attrs
 import click
 
+from sora.admin.invocation import exit_refused
 from sora.admin.parameters import parse_new_address
 from sora.admin.terminal import print_note
 
@@ -40,6 +41,13 @@ def _parse_address(entry: Any) -> AddressCredentials:
         raise click.BadParameter(
             f"{email}: give either a password or a hash, as a JSON string", param_hint="--credentials"
         )
+    if "password_hash" in secret:
+        from sora.auth.new_password import check_foreign_hash
+
+        try:
+            check_foreign_hash(secret["password_hash"])
+        except ValueError as error:
+            exit_refused(f"{email}: `password_hash` {error}")
     return AddressCredentials(email, secret, entry.get("is_primary") is True)
 
 

@@ -1,6 +1,7 @@
 """What `sora-admin accounts purge-domain` does to the lists of other domains."""
 
 import json
+import re
 from typing import Any
 
 from tests.unit.admin.cli_case import CliTestCase
@@ -18,8 +19,14 @@ class PurgedMemberTests(CliTestCase):
     def delete(self, address: str, *options: str) -> None:
         self.run_ok("accounts", "delete", "--email", address, "--yes", *options)
 
-    def purge_domain(self, option: str = "--yes") -> str:
-        return self.run_ok("accounts", "purge-domain", "--domain", "shop.example", option)
+    def purge_domain(self, option: str = "--yes", *more: str) -> str:
+        return self.run_ok("accounts", "purge-domain", "--domain", "shop.example", option, *more)
+
+    def assert_choice_is_needed(self, member: str) -> None:
+        for option in ("--dry-run", "--yes"):
+            result = self.admin("accounts", "purge-domain", "--domain", "shop.example", option)
+            self.assertEqual((result.exit_code, result.stdout), (1, ""))
+            self.assertRegex(result.stderr, f"{re.escape(member)} in {BOARD}.*--former-members")
 
     def read_board(self) -> Any:
         forward = json.loads(self.run_ok("forwards", "show", BOARD, "--json"))
@@ -41,18 +48,26 @@ class PurgedMemberTests(CliTestCase):
         self.purge_domain()
         self.assertEqual(self.read_board(), ([ANN, DI], [ANN]))
 
-    def test_members_stay_if_all_accounts_of_the_domain_were_deleted_first(self) -> None:
+    def test_operator_can_keep_the_members_if_all_accounts_of_the_domain_were_deleted_first(self) -> None:
         self.run_ok("forwards", "set", BOARD, CY, DI)
         for address in (CY, DI):
             self.delete(address)
-        self.purge_domain()
+        self.assert_choice_is_needed(CY)
+        self.purge_domain("--yes", "--former-members", "keep")
         self.assertEqual(self.read_board(), ([CY, DI], []))
 
-    def test_member_whom_an_interrupted_run_has_purged_stays(self) -> None:
+    def test_operator_can_remove_a_member_whom_an_interrupted_run_may_have_purged(self) -> None:
         self.run_ok("forwards", "set", BOARD, "cy+board@shop.example", DI)
         self.delete(CY, "--purge")
-        self.purge_domain()
-        self.assertEqual(self.read_board(), (["cy+board@shop.example", DI], []))
+        self.assert_choice_is_needed("cy+board@shop.example")
+        self.purge_domain("--yes", "--former-members", "remove")
+        self.assertEqual(self.read_board(), ([DI], []))
+
+    def test_keeping_does_not_apply_to_a_member_who_is_known_to_be_deleted(self) -> None:
+        self.run_ok("forwards", "set", BOARD, CY, DI)
+        self.delete(CY)
+        self.purge_domain("--yes", "--former-members", "keep")
+        self.assertEqual(self.read_board(), ([DI], []))
 
 
 class LinkedDomainTests(CliTestCase):

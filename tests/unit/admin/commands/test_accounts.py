@@ -128,7 +128,9 @@ class AddressTests(CliTestCase):
     def test_setting_a_new_primary_address_keeps_the_old_one_as_alias(self) -> None:
         self.create()
         new = "ann.married@example.com"
-        self.run_ok("accounts", "update", "--email", USER, "--add-alias", new, "--add-alias", "ann@example.net")
+        self.run_ok(
+            "accounts", "update", "--email", USER, "--add-alias", new, "--add-alias", "ann@example.net", "--new-domain"
+        )
         self.assertEqual(self.run_ok("accounts", "update", "--email", new, "--make-primary"), f"updated {new}\n")
         self.assertIn(new, self.run_ok("accounts", "list"))
         self.assertIn(USER, self.run_ok("accounts", "show", "--email", USER))

@@ -11,7 +11,7 @@ from typing import Any
 from twisted.internet.defer import fail
 
 from sora.admin.command_audit import find_caller
-from sora.core.errors import DatabaseUnavailable
+from sora.core.errors import DatabaseUnavailable, NoSuchAccount
 from sora.storage.interfaces.audit_trail import AuditEvent
 from sora.storage.interfaces.deliveries import Delivery, DeliveryFate
 from tests.unit.admin.cli_case import USER, CliTestCase
@@ -109,8 +109,8 @@ class AuditTests(CliTestCase):
         self.assertEqual(self.run_recorded("relay delete 7", 1), ("ids=7", 422))
 
     def test_command_that_is_refused_after_a_change_is_marked_as_incomplete(self) -> None:
-        self.create("bob@example.com")
-        words = f"accounts update --email {USER} --add-alias a@example.com --add-alias bob@example.com"
+        self.patch(type(self.storage.store.quotas), "update_limits", lambda *_: fail(NoSuchAccount("it was purged")))
+        words = f"accounts update --email {USER} --add-alias a@example.com --quota 1gb"
         self.assertEqual(self.run_recorded(words, 1)[1], 207)
 
     def test_command_succeeds_and_stays_unfinished_if_its_outcome_cannot_be_written(self) -> None:
