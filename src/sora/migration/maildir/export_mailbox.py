@@ -7,6 +7,7 @@ import errno
 import os
 from collections import deque
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from datetime import datetime
 from typing import Final
 
@@ -209,8 +210,9 @@ class MailboxExport:
         letters = keyword_letters.assign_letters(used, before)
         unassigned_keywords = [word for word in used if word.lower() not in letters]
         if unassigned_keywords:
+            readers = "without letters" if self._options.returns else "only `sora-admin import-maildir` reads"
             self._report.add_remark(
-                self._row.name, f"a Maildir has room for 26 keywords; without letters: {', '.join(unassigned_keywords)}"
+                self._row.name, f"a Maildir has room for 26 keywords; {readers}: {', '.join(unassigned_keywords)}"
             )
         return letters
 
@@ -319,6 +321,7 @@ class MailboxExport:
                 writing.replace_file(
                     keyword_letters.FILE_NAME, keyword_letters.format_keywords(keywords), within=folder
                 )
+            self._write_further_keywords(folder)
             if entries or (self._options.delete and _grants_rights(folder)):
                 writing.replace_file(acl_file.FILE_NAME, acl_file.format_acl(entries), within=folder)
             with writing.lock_uidlist(folder):
@@ -341,6 +344,20 @@ class MailboxExport:
                     # Dovecot has assigned some of these UIDs to other messages, which its indexes would still show.
                     writing.forget_indexes(folder)
                     self._report.renumbered += 1
+
+    def _write_further_keywords(self, folder: int) -> None:
+        """Write the keywords that have no letter, unless Dovecot uses the Maildir: it would not keep them current."""
+        further = {
+            file_names.strip_sizes(self._files_by_uid[uid]): others
+            for uid, words in self._opened.columns.keywords.items()
+            if uid in self._files_by_uid and (others := [word for word in words if word.lower() not in self._letters])
+        }
+        if further and not self._options.returns:
+            data = keyword_letters.format_further_keywords(further)
+            writing.replace_file(keyword_letters.FURTHER_FILE, data, within=folder)
+        else:
+            with suppress(FileNotFoundError):
+                os.unlink(keyword_letters.FURTHER_FILE, dir_fd=folder)
 
     def _format_uidlist(
         self, before: uidlist.UidList, present_files: frozenset[str], guid: str | None, names: dict[int, str]

@@ -16,6 +16,8 @@ from sora.storage.interfaces.mail_store import BodyReader, MailStore
 from sora.storage.interfaces.model import FetchRow, OpenedMailbox
 
 HELD_FOLDER: Final = "Deleted on hold"
+HELD_FILE: Final = "sora-held"
+"""Names the top folder of the held mail in an export, so that an import does not show that mail to the user."""
 _ANY_AGE: Final = 1_000 * 365 * 86_400.0
 """A grace period, in seconds, that includes all deleted mail."""
 

@@ -44,7 +44,7 @@ class MaildirFile:
     uid: int | None = None
     pop3: str | None = None
     keywords: tuple[str, ...] = ()
-    """Keywords from Courier's files. Dovecot has letters in the file name instead."""
+    """Keywords from Courier's files, or further ones of an export. Dovecot has letters in the file name instead."""
 
 
 @attrs.define
@@ -139,6 +139,10 @@ def list_mailbox(root: int, path: str) -> MaildirFileList:
             complaints += [(keyword_letters.FILE_NAME, complaint) for complaint in wrong]
         except PathUnreadable as error:
             complaints.append((keyword_letters.FILE_NAME, str(error)))
+        try:
+            files_by_name = _add_further_keywords(folder, files_by_name)
+        except PathUnreadable as error:
+            complaints.append((keyword_letters.FURTHER_FILE, str(error)))
     return MaildirFileList(numbers, keywords, _order_files(files_by_name.values(), numbers), complaints)
 
 
@@ -170,6 +174,17 @@ def _add_notes_of_courier(folder: int, files_by_name: dict[str, MaildirFile]) ->
         return files_by_name
     return {
         name: attrs.evolve(file, pop3=names.get(name), keywords=keywords.get(name, ()))
+        for name, file in files_by_name.items()
+    }
+
+
+def _add_further_keywords(folder: int, files_by_name: dict[str, MaildirFile]) -> dict[str, MaildirFile]:
+    """Return the files of a mailbox with the keywords for which an export had no letters."""
+    further = keyword_letters.parse_further_keywords(read_control_file(keyword_letters.FURTHER_FILE, within=folder))
+    if not further:
+        return files_by_name
+    return {
+        name: attrs.evolve(file, keywords=file.keywords + further.get(file_names.strip_sizes(file.name), ()))
         for name, file in files_by_name.items()
     }
 
