@@ -61,14 +61,19 @@ class CertificatesContract(StoreContract):
             barred=True,
             trouble="no\0thing",
         )
-        await certificates.save_certificate(turn, row)
+        await certificates.save_certificate(turn, row, former_key=None)
         self.assertEqual(attrs.evolve(await self.read_certificate(), trouble=""), attrs.evolve(row, trouble=""))
+        with self.assertRaises(LeaseLost):
+            # An order that began without a certificate must not replace one that has come since.
+            await certificates.save_certificate(turn, CertificateRow(name=NAME), former_key=None)
         await self.store.leases.release(CERTIFICATES_LEASE, turn)
         with self.assertRaises(LeaseLost):
-            await certificates.save_certificate(turn, CertificateRow(name=NAME))
+            await certificates.save_certificate(turn, CertificateRow(name=NAME), former_key=row.object_key)
         self.assertEqual((await self.read_certificate()).object_key, "certificates/one")
         with self.assertRaises(LeaseLost):
-            await certificates.save_certificate(await self.acquire_lease(), CertificateRow(name="nobody.example.org"))
+            await certificates.save_certificate(
+                await self.acquire_lease(), CertificateRow(name="nobody.example.org"), former_key=None
+            )
 
     async def test_garbage_collection_deletes_the_objects_of_replaced_or_removed_certificates(self) -> None:
         certificates = self.store.certificates
@@ -79,7 +84,9 @@ class CertificatesContract(StoreContract):
         self.assertEqual(await self.collect_keys(), [])
         await certificates.replace_certificate(CertificateRow(name=NAME, object_key="two", order_key="order"))
         self.assertEqual(await self.collect_keys(), ["one"])
-        await certificates.save_certificate(await self.acquire_lease(), CertificateRow(name=NAME, object_key="two"))
+        await certificates.save_certificate(
+            await self.acquire_lease(), CertificateRow(name=NAME, object_key="two"), former_key="two"
+        )
         self.assertEqual(await self.collect_keys(), ["one", "order"])
         await certificates.remove(NAME)
         self.assertEqual(await self.collect_keys(), ["one", "order", "two"])

@@ -155,6 +155,9 @@ class UserDirectoryLookup(LookupWrapper):
         if not person.is_enabled and (link is None or link.kind is not AccountKind.TEAM):
             return False
         claims = await self._users.find_rivals(person)
+        if await self._users.links.find_link(person.id) != link:
+            # The account has changed while the directory was asked.
+            return await self._give_address(person, address)
         own = drop_contested(person, link, claims)
         if link is not None:
             # Only a sync takes addresses away, because only a sync can see that too many would go.

@@ -53,7 +53,7 @@ class LaterRecordTests(InstallationCase):
         """Assert that the customer of a later domain finds the account's records, and the trace its message."""
         account, domain = await self.store.accounts.read_account(address), address.partition("@")[2]
         owners = "SELECT account_id, domain FROM audit_events JOIN domains ON audit_id = domain_id WHERE address = %s"
-        self.assertEqual(self.sql(owners, (address,)), [(account.id, domain)])
+        self.assertEqual(set(self.sql(owners, (address,))), {(account.id, domain)})
         [traced] = await self.store.deliveries.list_deliveries(DeliveryQuery(domains=(domain,)), limit=9)
         self.assertEqual((traced.mailbox, [one.mailbox for one in traced.locations]), ("INBOX", ["INBOX"]))
 

@@ -178,6 +178,9 @@ class DirectoryLinkStore(Protocol):
     def save_link(self, account: AccountId, person_id: str, applied: AppliedValues) -> "Deferred[None]":
         """Create or replace the link of an account."""
 
+    def update_link(self, account: AccountId, person_id: str, applied: AppliedValues) -> "Deferred[bool]":
+        """Change a link, and return True, unless the account was unlinked or given to another person meanwhile."""
+
     def remove_link(self, account: AccountId) -> "Deferred[bool]":
         """Delete the link of an account and its password marker. Returns whether there was a link."""
 

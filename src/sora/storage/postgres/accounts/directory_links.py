@@ -39,11 +39,16 @@ SELECT x.id, l.person_id, x.status,
 _FIND: Final = SqlStatement(f"{_ROWS} AND l.person_id = %(person)s ORDER BY x.status = 'deleted', x.id LIMIT 1")
 _LIST: Final = SqlStatement(f"{_ROWS} AND l.account_id > %(after)s ORDER BY l.account_id LIMIT %(limit)s")
 # Older programs record an account's groups in `applied`, by name. That stays until `_MOVE_MEMBERSHIPS` has taken it.
-_SAVE: Final = SqlStatement("""
+_SET_APPLIED: Final = """
+applied = (%(applied)s::text::jsonb
+           || jsonb_build_object('groups', coalesce(directory_links.applied::jsonb -> 'groups', '[]')))::text
+"""
+_SAVE: Final = SqlStatement(f"""
 INSERT INTO directory_links (account_id, person_id, applied) VALUES (%(account)s, %(person)s, %(applied)s)
-    ON CONFLICT (account_id) DO UPDATE SET person_id = excluded.person_id,
-       applied = (excluded.applied::jsonb
-                  || jsonb_build_object('groups', coalesce(directory_links.applied::jsonb -> 'groups', '[]')))::text
+    ON CONFLICT (account_id) DO UPDATE SET person_id = excluded.person_id, {_SET_APPLIED}
+""")
+_UPDATE_LINK: Final = SqlStatement(f"""
+UPDATE directory_links SET {_SET_APPLIED} WHERE account_id = %(account)s AND person_id = %(person)s RETURNING account_id
 """)
 _REMOVE: Final = SqlStatement(f"""
 WITH closed AS (DELETE FROM secrets WHERE account_id = %(account)s AND {_IS_MARKER})
@@ -144,6 +149,11 @@ class PostgresDirectoryLinks(SqlStore):
     async def save_link(self, account: AccountId, person_id: str, applied: AppliedValues) -> None:
         values = {"account": account, "person": person_id, "applied": json.dumps(attrs.asdict(applied))}
         await self._database.change(_SAVE, values, mailboxes=())
+
+    @returns_deferred
+    async def update_link(self, account: AccountId, person_id: str, applied: AppliedValues) -> bool:
+        values = {"account": account, "person": person_id, "applied": json.dumps(attrs.asdict(applied))}
+        return bool(await self._database.change(_UPDATE_LINK, values, mailboxes=()))
 
     @returns_deferred
     async def remove_link(self, account: AccountId) -> bool:
