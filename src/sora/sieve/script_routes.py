@@ -25,7 +25,7 @@ class ScriptRoutes:
         """Add a script, and those of the user's scripts in `personal` that it includes."""
         waiting = [script]
         while waiting:
-            nodes = _list_enabled_nodes(StoredScriptSyntax(waiting.pop()))
+            nodes = list_enabled_nodes(StoredScriptSyntax(waiting.pop()))
             has_detail = any(":detail" in list_tags(node) for node in nodes)
             self.files_by_detail |= has_detail and any(node.name == "fileinto" for node in nodes)
             for node in nodes:
@@ -41,8 +41,8 @@ class ScriptRoutes:
                     waiting.append(personal[name])
 
 
-def _list_enabled_nodes(source: StoredScriptSyntax) -> list[SyntaxNode]:
-    """Editors disable a rule by a test that is never true, such as `if false`."""
+def list_enabled_nodes(source: StoredScriptSyntax) -> list[SyntaxNode]:
+    """Return the commands and tests of enabled rules. Editors disable a rule by a test such as `if false`."""
     rules = (node for node in source.nodes if node.name in ("if", "elsif"))
     disabled = {node.at for node in list_nodes([rule for rule in rules if any(map(_is_never_true, rule.tests))])}
     return [node for node in source.nodes if node.at not in disabled]

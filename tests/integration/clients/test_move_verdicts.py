@@ -2,6 +2,7 @@
 
 import os
 import poplib
+import re
 import shutil
 from contextlib import closing
 from pathlib import Path
@@ -18,6 +19,7 @@ from tests.support.lab import Lab, shared_lab
 from tests.support.long import long_test
 from tests.support.needs import require
 from tests.support.smtp_sink import SmtpSink
+from tests.support.waiting import wait_until
 
 SWITCH, BACK = ("--switch-to=",), ("--back", "--switch-to=")
 KILLED_DOVEADM = '#!/bin/sh\n{doveadm} "$@" || exit\ncase "$*" in *"backup -R"*) kill $$ ;; esac\n'
@@ -181,12 +183,55 @@ class SettingsTests(MoveCase):
         self.migrate()
         self.assertRegex(self.ask_sora('LIST "" Spam'), r"\\Junk")
 
-    def test_new_folder_and_folder_with_a_dot_return_under_the_names_that_they_have_here(self) -> None:
+    def test_folders_with_dots_keep_their_names_in_both_directions(self) -> None:
         self.start_servers(driver="mdbox")
-        self.fill("example.com")
+        names = ["example.com", "example.com/v1.2", "example.com/bills", "a.b/c", "plain_name"]
+        self.fill(*names, "gone.example")
+        self.doveadm("mailbox subscribe", *names)
+        self.migrate()
+        self.doveadm("mailbox delete", "gone.example")
+        for _ in range(2):
+            self.assertNotIn("it is called", self.migrate(*SWITCH))
+            self.assertNotRegex(self.ask_sora('LIST "" *'), "example_com|gone")
+            for name in names:
+                self.assertIn("MESSAGES 1", self.ask_sora(f"STATUS {name} (MESSAGES)"))
+                self.assertIn(name, self.ask_sora(f'LSUB "" {name}'))
+            self.migrate(*BACK)
+            self.assertLessEqual(set(names), set(self.doveadm("mailbox list", "-s").splitlines()))
+            self.assertEqual(self.doveadm("mailbox status", "messages", *names).count("messages=1"), len(names))
+            self.assertNotRegex(self.doveadm("mailbox list") + self.doveadm("mailbox list", "-s"), "example_com|a_b|2e")
+
+    def test_folder_that_was_copied_without_its_dot_keeps_that_name(self) -> None:
+        self.start_servers(driver="mdbox")
+        self.fill("example_com")
+        self.migrate()
+        self.doveadm("mailbox rename", "example_com", "example.com")
         self.assertIn("example.com: it is called example_com here", self.migrate(*SWITCH))
-        self.migrate(*BACK)
-        self.assertIn("messages=1", self.doveadm("mailbox status", "messages", "example_com"))
+        self.assertNotIn("example.com", self.ask_sora('LIST "" *'))
+
+    def test_annotations_follow_dovecot_unless_they_were_changed_here(self) -> None:
+        self.start_servers("attributes in a file", driver="mdbox")
+        self.fill("a.b/c")
+        with self.old.sign_in(self.ann) as client:
+            client.run('SETMETADATA a.b/c (/private/comment "one" /shared/colour "red" /private/gone "soon")')
+            client.run('SETMETADATA "" (/private/theme "dark")')
+            self.migrate()
+            self.ask_sora('SETMETADATA a.b/c (/shared/colour "blue")')
+            client.run('SETMETADATA a.b/c (/private/comment "two" /private/gone NIL)')
+        self.migrate(*SWITCH)
+        answer = self.ask_sora("GETMETADATA (DEPTH infinity) a.b/c (/private /shared)")
+        self.assertEqual(
+            sorted(re.findall(r'(/\w+/\w+)"? "(\w+)"', answer)),
+            [("/private/comment", "two"), ("/shared/colour", "blue")],
+        )
+        self.assertIn('"dark"', self.ask_sora('GETMETADATA "" /private/theme'))
+
+    def test_own_quota_is_copied_and_follows_dovecot(self) -> None:
+        self.start_servers("count quota", driver="mdbox")
+        for megabytes in (10, 20):
+            self.old.config.write_text(self.old.config.read_text().replace("10M", f"{megabytes}M"))
+            self.assertNotIn("quota", self.migrate())
+            self.assertIn(f" {megabytes * 1024})", self.ask_sora("GETQUOTAROOT INBOX"))
 
     def test_new_folder_returns_in_utf8_if_dovecot_spells_so(self) -> None:
         self.start_servers("names in UTF-8")
@@ -211,6 +256,19 @@ class RouteTests(MoveCase):
         self.assert_refused("forward to other@example.net would end.* to deputy@example.net again", *BACK)
         self.admin("forwards set", self.ann, "deputy@example.net")
         self.migrate(*BACK)
+
+    def test_absence_reply_of_a_panel_comes_along_or_stops_the_switch(self) -> None:
+        sink = self.enterContext(SmtpSink())
+        self.start_servers("panel scripts", added=RELAY.format(port=sink.port))
+        script, reply = self.home / "before/1.sieve", 'vacation :subject "Away" "Back in May";'
+        self.write_file(script, f'require "vacation"; if header :is "from" "boss" {{ {reply} }}')
+        self.assert_refused("absence reply is on", *SWITCH)
+        self.write_file(script, f'require "vacation"; {reply}')
+        self.migrate(*SWITCH)
+        message = f"To: {self.ann}\r\nSubject: order\r\n\r\ntext\r\n".encode()
+        send_by_lmtp((HOST, self.lab.lmtp), "shop@example.net", self.ann, message)
+        wait_until(lambda: sink.received, "the reply")
+        self.assertIn("Back in May", str(sink.received))
 
     def test_forward_in_a_dictionary_stops_the_switch_until_the_active_filter_has_it(self) -> None:
         self.start_servers("script in a dictionary")

@@ -146,3 +146,20 @@ def merge_namespaces(configured: Iterable[DovecotSection], user_fields: Mapping[
     """Return the enabled namespaces of a user."""
     merged = merge_sections("namespace", configured, user_fields)
     return DovecotNamespaces(tuple(section for section in merged if section.settings.get("disabled") != "yes"))
+
+
+def is_own_quota(settings: Mapping[str, str], name: str) -> bool:
+    """Tell whether the quota with a name in `doveadm quota get` limits all mail of one user, and only that."""
+    for key, value in settings.items():
+        # Up to 2.3, the value is `DRIVER:NAME:OPTIONS`. The first option of `dict` names who shares the quota.
+        driver, label, owner, *options = f"{value}::".split(":")
+        if re.fullmatch(r"(plugin/)?quota\d*", key) and value and label in (name, ""):
+            is_partial = any(one == "noenforcing" or one.startswith("ns=") for one in (owner, *options))
+            is_shared = driver == "dict" and owner not in ("", "%u", "%{user}")
+            return not (is_partial or is_shared or driver in ("fs", "imapc"))
+    section = {
+        key.rpartition("/")[2].removeprefix("quota_"): value
+        for key, value in settings.items()
+        if key.startswith(f"quota/{name}/")
+    }
+    return section.get("driver", "count") in ("count", "maildir") and section.get("enforce") != "no"

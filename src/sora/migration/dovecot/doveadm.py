@@ -449,22 +449,41 @@ class Dovecot:
         answer = self.run_doveadm(["-f", "tab", "fetch", "-u", user, f"uid {field}", "mailbox", INBOX], limit=None)
         return {int(uid): value for uid, value in re.findall(r"(?m)^(\d+)\t(.+)$", answer)}
 
-    def ask_quota_limits(self, user: str) -> dict[str, list[int]]:
+    def ask_quota_limits(self, user: str, is_chosen: Callable[[str], bool] = lambda _: True) -> dict[str, list[int]]:
         """Return the limits of a user's quotas for STORAGE, in KiB, and for MESSAGE. Raises `PathUnreadable`.
 
-        An unlimited resource has an empty list. Without any quota, the result is empty.
+        `is_chosen` gets the name of each quota. An unlimited resource has an empty list. Without any quota, the result
+        is empty.
         """
         limits: dict[str, list[int]] = {}
         # "Quota not enabled" has the exit code of a missing mailbox.
         with suppress(DoveadmLacksCommand, DoveadmLacksMailbox):
             answer = self.run_doveadm(["-f", "tab", "quota", "get", "-u", user], limit=None)
-            for resource, limit in re.findall(r"\t(STORAGE|MESSAGE)\t[^\t]*\t(\d*)", answer):
-                limits.setdefault(resource, []).extend([int(limit)] if limit else [])
+            for name, resource, limit in re.findall(r"(?m)^([^\t\n]*)\t(STORAGE|MESSAGE)\t[^\t]*\t(\d*)", answer):
+                if is_chosen(name):
+                    limits.setdefault(resource, []).extend([int(limit)] if limit else [])
         return limits
 
     def list_mailboxes(self, user: str) -> list[str]:
         """Return the names of all mailboxes that a user sees. Raises `PathUnreadable`."""
         return self.run_doveadm(["mailbox", "list", "-u", user]).splitlines()
+
+    def list_own_mailboxes(self, user: str) -> list[str]:
+        """Return the names of at least the mailboxes beside a user's INBOX. Raises `PathUnreadable`."""
+        return self.run_doveadm(["mailbox", "list", "-u", user, *self._list_own_patterns(user)]).splitlines()
+
+    def list_subscriptions(self, user: str) -> list[str]:
+        """Return the names to which a user has subscribed. Raises `PathUnreadable`."""
+        return self.run_doveadm(["mailbox", "list", "-u", user, "-s"]).splitlines()
+
+    def rename_mailbox(self, user: str, name: str, new_name: str) -> None:
+        """Rename a mailbox with its children. Raises `PathUnreadable`."""
+        self.run_doveadm(["mailbox", "rename", "-u", user, "--", name, new_name])
+
+    def move_subscription(self, user: str, name: str, new_name: str) -> None:
+        """Subscribe to one name in place of another. Raises `PathUnreadable`."""
+        self.run_doveadm(["mailbox", "subscribe", "-u", user, "--", new_name])
+        self.run_doveadm(["mailbox", "unsubscribe", "-u", user, "--", name])
 
     def list_sections(self, kind: str) -> list[DovecotSection]:
         """Return the sections of a kind in Dovecot's configuration, at any depth. Raises `PathUnreadable`."""

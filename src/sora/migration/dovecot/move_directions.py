@@ -4,7 +4,7 @@ import os
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from typing import Any, Final, TypeVar
 
@@ -17,7 +17,9 @@ from sora.mail.account_report import AccountReport
 from sora.mail.address_directory import provide_account
 from sora.mail.storing.importing import ExportedMessage, MailboxExporter
 from sora.migration.bulk_run import BulkRun
-from sora.migration.dovecot.doveadm import Dovecot, DovecotMailLocation
+from sora.migration.dovecot.annotations import merge_annotations, read_annotations
+from sora.migration.dovecot.doveadm import DoveadmInterrupted, Dovecot, DovecotMailLocation
+from sora.migration.dovecot.panel_reply import merge_panel_reply, read_panel_replies
 from sora.migration.dovecot.rights_return import RightsReturn
 from sora.migration.dovecot.routes import RouteComparison
 from sora.migration.dovecot.scripts_return import ScriptsReturn
@@ -90,6 +92,30 @@ class MoveTools:
         await self.import_user(user, home, report)
         if not dry_run:
             await self.compare_quotas(user, report)
+            await self.import_annotations(DovecotSurvey(self.dovecot, user, home), report)
+
+    async def _open_merge(self, account: AccountRow, report: AccountReport) -> SettingsMerge:
+        """Return the record of the settings that an import has just made."""
+        store = self.run.storage.store
+        heads = await store.import_progress.read_heads(account.id)
+        move = find_move_record(heads)
+        source = report.path if move is None else move.source
+        merge = SettingsMerge(store, account.id, source, is_switching=self.options.is_switching)
+        merge.read_record(heads)
+        return merge
+
+    async def import_annotations(self, survey: DovecotSurvey, report: AccountReport) -> None:
+        """Copy the annotations. That takes several calls for each mailbox, so the user must not be paused."""
+        try:
+            annotations = await self.run.threads.run(read_annotations, survey)
+        except DoveadmInterrupted:
+            raise
+        except PathUnreadable as error:
+            report.add_problem("Dovecot", f"its annotations cannot be read: {error}")
+            return
+        if annotations:
+            account = await self.run.storage.store.accounts.read_account(report.account)
+            await merge_annotations(await self._open_merge(account, report), annotations, report)
 
     async def compare_quotas(self, user: str, report: AccountReport) -> None:
         """Name a quota that differs before the switch. Most kinds write no `maildirsize`, or leave an outdated one."""
@@ -125,9 +151,18 @@ class MoveTools:
     async def import_user(self, user: str, home: DovecotMailLocation, report: AccountReport) -> None:
         """Import a user's Maildir and filter scripts, and account for everything else that Dovecot has."""
         survey = DovecotSurvey(self.dovecot, user, home)
+        account = await provide_account(self.run.storage.store.accounts, report.account, dry_run=self.options.dry_run)
+        follows_settings = account.moved_at is None and not self.options.dry_run
+        scripts, own_quota = await self.run_in_thread(survey.read_scripts), None
+        if follows_settings:
+            # `compare_quotas` names the failure.
+            with suppress(PathUnreadable):
+                own_quota = await self.run_in_thread(survey.find_own_quota)
         options = attrs.evolve(
             self.options,
-            scripts=await self.run_in_thread(survey.read_scripts),
+            scripts=scripts,
+            own_quota=own_quota,
+            staged_names=await self.run_in_thread(survey.list_own_mailboxes) if home.is_copy else None,
             special_names=await self.run_in_thread(survey.list_special_names),
             naming=await self.run_in_thread(survey.find_naming),
             automatic_mailboxes=await self.run_in_thread(survey.list_automatic_mailboxes),
@@ -135,6 +170,12 @@ class MoveTools:
             is_user_name=survey.is_user_name,
         )
         await import_maildir(self.run, options, report)
+        if follows_settings:
+            is_active = any(script.is_active for script in scripts.scripts)
+            read_replies = partial(read_panel_replies, survey.server_scripts, has_own_script=is_active)
+            await merge_panel_reply(
+                await self._open_merge(account, report), await self.run_in_thread(read_replies), report
+            )
         await self.run.threads.run(survey.add_to_balance, report, self.options.excluded)
 
 
@@ -223,6 +264,7 @@ class MoveToSora(MoveDirection):
         if self._is_first_pass:
             self._is_first_pass = False
             await self.tools.compare_quotas(self.user, report)
+            await self.tools.import_annotations(self.survey, report)
         self.tools.run.on_report(report)
         return report
 
@@ -242,6 +284,9 @@ class MoveToSora(MoveDirection):
 
     async def fetch_late_mail(self) -> AccountReport:
         report = await self._import_from_dovecot()
+        if not self.has_moved:
+            # The user was switched by this command, and may have changed annotations since its first pass.
+            await self.tools.import_annotations(self.survey, report)
         if report.messages or report.problems:
             self.tools.run.on_report(report)
         return report
@@ -338,6 +383,9 @@ class MoveToDovecot(MoveDirection):
         if self.location.is_copy:
             await tools.run_in_thread(lambda: tools.dovecot.restore_copy(self.user, self.location.maildir))
             await self._change_copy(adopt_return_copy)
+            rows = (await tools.run.storage.store.mailboxes.read_listing(self.account.id)).mailboxes
+            if any("." in row.name for row in rows):
+                await tools.run.threads.run(self.survey.restore_dots, {row.name for row in rows})
         return report.problems + await self._hand_over_settings(source)
 
     async def _hand_over_settings(self, source: str) -> list[str]:
@@ -405,6 +453,7 @@ class MoveToDovecot(MoveDirection):
         options = ExportOptions(
             layout=self.location.layout,
             has_utf8_names=self._has_utf8_names,
+            is_staged=self.location.is_copy,
             returns=True,
             user_names=user_names,
             **chosen,

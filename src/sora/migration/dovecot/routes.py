@@ -1,7 +1,7 @@
 """Compares where the two servers send a user's new mail.
 
 **A move stops if a forward would end or return, or if mail for `ann+work` would miss its folder.** No option passes
-over that: each text names a remedy. Rules for spam, absence replies and disabled rules stop nothing.
+over that: each text names a remedy. Rules for spam and disabled rules stop nothing.
 """
 
 from contextlib import suppress

@@ -8,22 +8,25 @@ Everything here blocks.
 
 import os
 import re
-from collections.abc import Sequence
-from functools import cached_property
+from collections.abc import Collection, Sequence
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Final
 
 import attrs
 
+from sora.core.mailbox.names import INBOX
+from sora.core.quota import QuotaLimits
 from sora.mail.account_report import AccountReport
 from sora.mail.import_balance import OmissionReason
-from sora.migration.dovecot.config import DovecotNamespaces
+from sora.migration.dovecot.config import DovecotNamespaces, is_own_quota
 from sora.migration.dovecot.doveadm import DoveadmLacksCommand, Dovecot, DovecotMailLocation
 from sora.migration.dovecot.scripts import DovecotScripts
 from sora.migration.dovecot.server_scripts import ServerScripts
 from sora.migration.dovecot.staged_copy import has_prefixed_folders
 from sora.migration.import_root import open_root
 from sora.migration.mailbox_patterns import is_excluded
+from sora.migration.maildir.dotted_names import replace_dots
 from sora.migration.maildir.folder_names import FolderLayout
 from sora.migration.maildir.folders import MaildirFolder, find_mailboxes
 from sora.migration.maildir.script_translation import ForeignNaming
@@ -128,8 +131,41 @@ class DovecotSurvey:
         """Return Dovecot's names for mailboxes here. Raises `PathUnreadable`."""
         naming, names = self.find_naming(), self.dovecot.list_mailboxes(self.user)
         # Dovecot replaces the dots of a name in its copy.
-        originals = {name.replace(".", "_"): name for name in names} | {name: name for name in names}
+        originals = {replace_dots(name): name for name in names} | {name: name for name in names}
         return [originals.get(name := naming.find_foreign_name(local, names), name) for local in local_names]
+
+    def list_own_mailboxes(self) -> dict[str, str]:
+        """Return Dovecot's names of the mailboxes beside INBOX, by their names here. Raises `PathUnreadable`."""
+        naming, main = self.find_naming(), self._namespaces.main.name
+        return {
+            name.removeprefix(naming.prefixes[0]).replace(naming.separator or "/", "/"): name
+            for name in self.dovecot.list_own_mailboxes(self.user)
+            if name == INBOX or self._namespaces.find_namespace(name).name == main
+        }
+
+    def restore_dots(self, local_names: Collection[str]) -> None:
+        """Give their dots back to the mailboxes that Dovecot has taken from a staged copy. Raises `PathUnreadable`."""
+        prefix, subscribed = self.find_naming().prefixes[0], self.dovecot.list_subscriptions(self.user)
+        present = set(self.list_own_mailboxes())
+        # Parents come first, and take their children along.
+        for name in sorted(local_names):
+            if replace_dots(name) in present.difference(local_names):
+                parent, separator, last = name.rpartition("/")
+                if "." in last:
+                    self.dovecot.rename_mailbox(
+                        self.user, prefix + parent + separator + replace_dots(last), prefix + name
+                    )
+                if prefix + replace_dots(name) in subscribed:
+                    self.dovecot.move_subscription(self.user, prefix + replace_dots(name), prefix + name)
+
+    def find_own_quota(self) -> QuotaLimits | None:
+        """Return the limits that Dovecot enforces for this user alone; None if it has no such quota."""
+        settings = {**self.dovecot.ask_configuration("doveadm").settings, **self.location.user_fields}
+        limits = self.dovecot.ask_quota_limits(self.user, partial(is_own_quota, settings))
+        if not limits:
+            return None
+        storage = min((1024 * limit for limit in limits.get("STORAGE", ())), default=None)
+        return QuotaLimits(storage=storage, messages=min(limits.get("MESSAGE", ()), default=None))
 
     def list_sharing_users(self) -> set[str]:
         """Return the users whose mailboxes Dovecot shows to this one. Raises `PathUnreadable`."""
@@ -272,7 +308,7 @@ class DovecotSurvey:
         separator = self._namespaces.find_namespace("INBOX").settings.get("separator") or "/"
         changed = {re.sub(r"\W", "_", name): name for name in copied.difference(names)}
         for name in names:
-            if copied.isdisjoint((name, name.replace(separator, "/"), name.replace(".", "/"))):
+            if copied.isdisjoint((name, name.replace(separator, "/"), name.replace(".", "/"), replace_dots(name))):
                 local_name = changed.get(re.sub(r"\W", "_", name))
                 report.add_remark(
                     name, f"it is called {local_name} here" if local_name else "it is new, or has another name here"

@@ -50,6 +50,8 @@ class ExportOptions:
     layout: FolderLayout = FolderLayout.DOTS
     has_utf8_names: bool = False
     """Whether Dovecot spells folders in UTF-8, and not in modified UTF-7. It counts only with `returns`."""
+    is_staged: bool = False
+    """Whether the Maildir is a staged copy, which has `_` for the dots in Dovecot's names."""
     sieve_separator: str | None = None
     """The hierarchy separator of the server that will run the filter scripts; None: it is not known."""
     sieve_path: str | None = None

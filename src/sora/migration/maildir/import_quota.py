@@ -1,4 +1,4 @@
-"""Makes an account's quota follow `maildirsize`, if an import has set it or found it equal. Any other one stays."""
+"""Makes an account's quota follow its source, if an import has set it or found it equal. Any other one stays."""
 
 from collections.abc import Mapping, Sequence
 from typing import Final
@@ -26,6 +26,14 @@ def parse_quota(data: bytes) -> QuotaLimits | None:
     return QuotaLimits(storage=numbers.get("S") or None, messages=numbers.get("C") or None)
 
 
+def choose_quota(in_file: QuotaLimits | None, enforced: QuotaLimits | None) -> QuotaLimits | None:
+    """Return the limits of the source. Those that Dovecot enforces count, but it rounds them to KiB."""
+    if in_file is None or enforced is None:
+        return enforced if in_file is None else in_file
+    is_same_storage = abs((in_file.storage or 0) - (enforced.storage or 0)) < 1024
+    return attrs.evolve(enforced, storage=in_file.storage) if is_same_storage else enforced
+
+
 def _format_setting(limits: QuotaLimits) -> str:
     return f"{limits.storage or 0}S,{limits.messages or 0}C"
 
@@ -38,7 +46,7 @@ def _describe_limits(limits: QuotaLimits) -> str:
 def name_other_limits(report: AccountReport, here: QuotaLimits, there: Mapping[str, Sequence[int]]) -> None:
     """Add a remark if the result of `Dovecot.ask_quota_limits` differs from the limits here.
 
-    Those limits are not copied, because they may belong to a whole domain.
+    They include the limits of a whole domain, which are not copied.
     """
     storage, messages = [1024 * limit for limit in there.get("STORAGE", ())], there.get("MESSAGE", ())
     # Dovecot rounds to KiB.

@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from sora.migration.dovecot.config import DovecotSection, parse_doveadm_config
+from sora.migration.dovecot.config import DovecotSection, is_own_quota, parse_doveadm_config
 
 TEXT = r"""# 2.4.1
 mail_plugins = acl quota
@@ -43,3 +43,19 @@ class ConfigurationTests(SynchronousTestCase):
         ):
             namespace = DovecotSection("namespace", "", {"type": "shared", "prefix": prefix})
             self.assertEqual(namespace.find_owner(mailbox), owner)
+
+
+class OwnQuotaTests(SynchronousTestCase):
+    def test_only_an_enforced_quota_of_one_user_is_the_own_one(self) -> None:
+        for value, is_own in {
+            "count:Plan": True,
+            "maildir": True,
+            "dict:Plan::proxy::quota": True,
+            "dict:Plan:%d:proxy::quota": False,
+            "dict:Plan::noenforcing:proxy::quota": False,
+            "maildir:Plan:ns=Public/": False,
+            "fs:Plan": False,
+        }.items():
+            self.assertEqual(
+                is_own_quota({"plugin/quota": "count:Other", "plugin/quota2": value}, "Plan"), is_own, value
+            )
