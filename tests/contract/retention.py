@@ -7,6 +7,7 @@ from tests.contract.base import StoreContract
 
 YOUNG, OLD = 3_600.0, -1.0
 """An age that no message of these tests has reached, and one that every message has reached."""
+A_DAY_PASSES = "UPDATE messages SET save_date = save_date - interval '1 day'"
 
 
 class RetentionContract(StoreContract):
@@ -38,6 +39,24 @@ class RetentionContract(StoreContract):
         self.assertEqual({(row.by.protocol, row.by.account) for row in rows}, {("cleanup", None)})
         self.assertEqual(len(rows), 5)
         self.assertEqual(await self.store.checks.find_contradictions(), [])
+
+    async def test_age_of_a_folder_in_trash_counts_from_its_arrival_there(self) -> None:
+        for name, use in (("Bin", "\\Trash"), ("Bin/Older", None), ("Work/Now", None)):
+            await self.fill(1, (await self.store.mailboxes.create(self.account, NewMailbox(name, use))).id)
+        await self.store.database.change(A_DAY_PASSES)
+        for old, new in (("Work", "Bin/Work"), ("Bin/Work", "Bin/Job"), ("Bin/Older", "Bin/Old"), ("Bin", "Basket")):
+            await self.store.mailboxes.rename(self.account, old, new)
+        await self.expire(MessageAgeLimits(None, (("Trash", YOUNG),)))
+        self.assertEqual(await self.counts(), {"Basket/Job/Now": 1})
+        await self.expire(MessageAgeLimits(None, (("Trash", OLD),)))
+        self.assertEqual(await self.counts(), {})
+
+    async def test_renaming_does_not_put_off_the_maximum_age_for_all_mail(self) -> None:
+        await self.fill(1, self.work)
+        await self.store.database.change(A_DAY_PASSES)
+        await self.store.mailboxes.rename(self.account, "Work", "Job")
+        await self.expire(MessageAgeLimits(YOUNG, (("Job", YOUNG / 2),)))
+        self.assertEqual(await self.counts(), {})
 
     async def test_retention_rule_also_covers_child_mailboxes(self) -> None:
         for name, use in (("Bin", "\\Trash"), ("Bin/Older", None), ("Work/Now", None), ("Workshop", None)):

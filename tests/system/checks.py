@@ -36,6 +36,7 @@ def run_checks(world: World, client_count: int | None, *, is_complete: bool) -> 
             world.verified[person.name] = copies
     eventually(partial(check_relay, world))
     check_webhooks(world)
+    eventually(partial(check_audit_log, world))
     eventually(partial(check_sign_ins, world), 4)
     users = [person for person in world.model.list_present() if person.can_sign_in]
     for _ in users[:client_count]:
@@ -94,7 +95,18 @@ def check_accounts(world: World) -> dict[str, int]:
         for person in world.model.list_present()
     ]
     compare("the list of accounts", "all", actual, expected)
+    held = [person.address for person in world.model.list_present() if person.is_held]
+    compare("the list of legal holds", "all", [one["email"] for one in accounts if one["held_since"]], held)
     return {one["email"]: one["messages"] for one in accounts}
+
+
+def check_audit_log(world: World) -> None:
+    """Each hold that was set has one record, whatever has been restored since."""
+    for cell in set(world.model.recorded_holds.values()):
+        events = world.call_api("GET /audit", cell, action="hold", limit=1_000)["events"]
+        actual = [reason for event in events for reason in re.findall(r"case-[\d-]+\.", event["detail"])]
+        expected = [reason for reason, place in world.model.recorded_holds.items() if place == cell]
+        compare("the audit log", cell, [reason for reason in actual if reason in expected], expected)
 
 
 def read_copies(world: World, person: Person, node: str | None = None) -> list[MailCopy]:

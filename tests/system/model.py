@@ -133,6 +133,8 @@ class SystemModel:
     delivered: Counter[int] = attrs.field(factory=Counter)
     """How many copies of each letter deliveries have stored."""
     sent_outside: Counter[int] = attrs.field(factory=Counter)
+    recorded_holds: dict[str, str] = attrs.field(factory=dict)
+    """The reason of each hold that was set, with the cell whose audit log has recorded it."""
 
     def list_present(self) -> list[Person]:
         return [person for person in self.people.values() if not person.is_deleted]

@@ -157,6 +157,21 @@ class ModseqTests(InstallationCase):
             await self.assert_modseq_has_risen()
             self.before = await self.find_mailbox()
 
+    async def test_purged_account_returns_with_all_uids_that_clients_know_below_uidnext(self) -> None:
+        for known_uid, is_whole in ((30_000_000, False), (60_000_000, True)):
+            self.sql("UPDATE mailboxes SET uid_next = %s", (known_uid + 1,))
+            modseq = (await self.find_mailbox()).highest_modseq
+            self.purge_account((await self.store.accounts.read_account(ANN)).id)
+            if is_whole:
+                await self.restore(at=self.moment, with_later_mail=False)
+            else:
+                await self.run_command("restore", "--email", ANN)
+            account = await self.store.accounts.read_account(ANN)
+            opened = await self.store.mailboxes.open(account.id, "INBOX", claim_recent=False)
+            # VANISHED then names all absent UIDs below UIDNEXT.
+            self.assertFalse(opened.reach.covers_expunges(modseq))
+            self.assertGreater(opened.mailbox.uid_next, known_uid)
+
     async def test_whole_restore_gives_a_purged_account_a_higher_modseq(self) -> None:
         self.purge_account(self.ann)
         await self.restore(at=self.moment, with_later_mail=False)

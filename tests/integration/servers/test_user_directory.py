@@ -863,6 +863,52 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertEqual(counts, [1, 1, 0, 0])
         self.assertIs((await self.accounts.read_account(ANNA)).status, AccountStatus.ACTIVE)
 
+    async def test_local_account_of_a_removed_person_is_suspended_if_other_people_are_still_there(self) -> None:
+        dn = self.add_person("anna")
+        self.add_person("ben")
+        await self.attach(self.make_text("create_all = true"))
+        await self.sync()
+        self.slapd.admin.delete_s(dn)
+        report = await self.sync()
+        self.assertEqual((report.suspended, report.problems), (1, []))
+        self.assertIs((await self.accounts.read_account(ANNA)).status, AccountStatus.SUSPENDED)
+
+    async def test_sync_undoes_neither_a_deletion_nor_an_unlink_during_its_listing(self) -> None:
+        entries = [self.add_person(uid) for uid in ("ben", "cy")]
+        await self.attach(self.make_text("create_all = true"))
+        await self.sync()
+        ben, cy = [(await self.accounts.read_account(address)).id for address in (BEN, CY)]
+        for dn in entries:
+            self.slapd.change(dn, **DISABLED)
+
+        list_entries = type(self.users.client).list_entries
+
+        async def delete_and_unlink(client: Any) -> Any:
+            await self.accounts.set_status(ben, AccountStatus.DELETED)
+            await self.users.links.remove_link(cy)
+            return await list_entries(client)
+
+        self.patch(type(self.users.client), "list_entries", delete_and_unlink)
+        await self.sync()
+        statuses = [(await self.store.accounts.read_account(address)).status for address in (BEN, CY)]
+        self.assertEqual(statuses, [AccountStatus.DELETED, AccountStatus.ACTIVE])
+        self.assertFalse(await self.users.is_linked(cy))
+
+    async def test_lookup_gives_no_alias_to_an_account_that_is_deleted_meanwhile(self) -> None:
+        dn = self.add_person("ben")
+        await self.attach(self.make_text("create_all = true"))
+        await self.sync()
+        ben, find_rivals = await self.accounts.read_account(BEN), type(self.users).find_rivals
+        self.slapd.change(dn, mail=[BEN, CY])
+
+        async def delete_and_find(*arguments: Any) -> Any:
+            await self.accounts.set_status(ben.id, AccountStatus.DELETED)
+            return await find_rivals(*arguments)
+
+        self.patch(type(self.users), "find_rivals", delete_and_find)
+        self.assertEqual(await self.accounts.find_recipients([CY]), {})
+        self.assertEqual((await self.store.accounts.read_account(BEN)).aliases, ())
+
     async def test_leaving_by_the_directory_records_what_it_ends(self) -> None:
         dn = self.add_person("ben")
         await self.attach(self.make_text("create_all = true"))

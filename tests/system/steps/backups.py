@@ -34,6 +34,7 @@ _CHANGES = (
     "rename_account",
     "move_account",
     "swap_addresses",
+    "change_hold",
 )
 
 
@@ -126,7 +127,7 @@ def _predict_restore(world: World, cell: str, backup: SystemModel) -> SystemMode
     require(not any(one.is_deleted and present.day - one.deleted_on > GRACE_DAYS for one in earlier.values()))
     restored.day = present.day
     restored.home, restored.sent_outside = present.home, present.sent_outside
-    restored.delivered = present.delivered
+    restored.delivered, restored.recorded_holds = present.delivered, present.recorded_holds
     # A person of the backup who has been in another cell may be gone there.
     restored.people = {name: one for name, one in earlier.items() if one.cell == cell}
     require(all(name in present.people or name not in world.departures for name in restored.people))
@@ -146,6 +147,7 @@ def _predict_restore(world: World, cell: str, backup: SystemModel) -> SystemMode
             require(not (world.settings.expires_trash and day < present.day and departed.list_trash()))
             restored.people[name] = copy.deepcopy(departed)
             restored.people[name].addresses = list(person.addresses)
+        restored.people[name].is_held |= person.is_held
     if cell != present.home:
         restored.teams = copy.deepcopy(present.teams)
     addresses = [address for person in restored.people.values() for address in person.addresses]

@@ -3,7 +3,7 @@
 from functools import partial
 
 from tests.support.blocking_clients import JmapSocket, eventually, expect, make_basic_header, request
-from tests.system.checks import check_relay
+from tests.system.checks import check_audit_log, check_relay
 from tests.system.model import CATCH_ALL, DOMAIN, OUTSIDE, Person, Team
 from tests.system.steps.table import step
 from tests.system.world import OpenSignIn, World, require
@@ -291,9 +291,13 @@ def change_hold(world: World) -> None:
     if person.is_held:
         world.operate(person, "accounts unhold --email {email}", "DELETE /accounts/{email}/hold")
     else:
+        reason = f"case-{world.number}-{len(world.model.recorded_holds)}."
         world.operate(
-            person, "accounts hold --email {email} --reason {reason}", "PUT /accounts/{email}/hold", reason="x"
+            person, "accounts hold --email {email} --reason {reason}", "PUT /accounts/{email}/hold", reason=reason
         )
+        world.model.recorded_holds[reason] = person.cell
+        # A node writes its records within a second. A kill may lose them until then.
+        eventually(partial(check_audit_log, world))
     person.is_held = not person.is_held
     world.model.pass_days(0)
 

@@ -85,6 +85,19 @@ class PartialRestoreTests(unittest.SynchronousTestCase):
         self.restore("Work", "Work/May")
         self.assertEqual((self.count_messages(), len(refs)), ({"Work": 3, "Work/May": 1}, 4))
 
+    def test_mailbox_that_is_renamed_during_the_restore_gets_its_mail_under_the_new_name(self) -> None:
+        self.empty("INBOX", "Workshop")
+        read = self.bodies.read_bodies
+
+        def rename_and_read(refs: Any) -> Any:
+            renaming.restore()
+            self.wait(self.live.mailboxes.rename(self.account, "Workshop", "Garage"))
+            return read(refs)
+
+        renaming = self.patch(self.bodies, "read_bodies", rename_and_read)
+        self.restore()
+        self.assertEqual(self.count_messages(), {"INBOX": 3, "Work": 3, "Work/May": 1, "Garage": 1})
+
     def test_messages_return_from_trash_and_other_moved_ones_are_named(self) -> None:
         self.move("Work", 1, "Away")
         self.move("Work", 2, "Workshop")

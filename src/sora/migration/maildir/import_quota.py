@@ -26,12 +26,10 @@ def parse_quota(data: bytes) -> QuotaLimits | None:
     return QuotaLimits(storage=numbers.get("S") or None, messages=numbers.get("C") or None)
 
 
-def choose_quota(in_file: QuotaLimits | None, enforced: QuotaLimits | None) -> QuotaLimits | None:
-    """Return the limits of the source. Those that Dovecot enforces count, but it rounds them to KiB."""
-    if in_file is None or enforced is None:
-        return enforced if in_file is None else in_file
-    is_same_storage = abs((in_file.storage or 0) - (enforced.storage or 0)) < 1024
-    return attrs.evolve(enforced, storage=in_file.storage) if is_same_storage else enforced
+def undo_rounding(limits: QuotaLimits, exact: QuotaLimits | None) -> QuotaLimits:
+    """Return limits with the storage of `exact`, if they differ only because Dovecot rounds to KiB."""
+    is_same = exact and exact.storage and limits.storage and abs(exact.storage - limits.storage) < 1024
+    return attrs.evolve(limits, storage=exact.storage) if exact and is_same else limits
 
 
 def _format_setting(limits: QuotaLimits) -> str:
@@ -54,8 +52,9 @@ def name_other_limits(report: AccountReport, here: QuotaLimits, there: Mapping[s
     has_messages = here.messages in messages if here.messages else not messages
     if there and not (has_storage and has_messages):
         least = QuotaLimits(storage=min(storage, default=None), messages=min(messages, default=None))
-        # A remark on `maildirsize` says the same, or is outdated.
-        report.remarks = [remark for remark in report.remarks if not remark.startswith(f"{QUOTA_FILE}: the quota")]
+        # A remark of the import says the same, or is outdated.
+        earlier = (f"{QUOTA_FILE}: the quota", "Dovecot: the quota")
+        report.remarks = [remark for remark in report.remarks if not remark.startswith(earlier)]
         report.add_remark("Dovecot", _describe_difference(here, least))
 
 
@@ -70,11 +69,13 @@ def _choose_greater(one: int | None, other: int | None) -> int | None:
 
 @attrs.frozen
 class QuotaImport:
-    """The import of the quota of one account. `source` is the result of `parse_quota`."""
+    """The import of the quota of one account. `source` has its limits there, if they are known."""
 
     merge: SettingsMerge
     report: AccountReport
     source: QuotaLimits | None
+    place: str = QUOTA_FILE
+    """Where the source's limits come from."""
 
     async def _read_limits(self) -> QuotaLimits:
         return (await self.merge.store.quotas.read_account_usage(self.merge.account)).limits
@@ -104,8 +105,8 @@ class QuotaImport:
         if is_merge:
             if _format_setting(source) != _format_setting(here):
                 self.report.add_remark(QUOTA_FILE, f"the quota is not copied: {MERGE_TEXT}")
-        elif not await self._merge_limits(source, here):
-            self.report.add_remark(QUOTA_FILE, _describe_difference(here, source))
+        elif not await self._merge_limits(undo_rounding(source, here), here):
+            self.report.add_remark(self.place, _describe_difference(here, source))
 
     async def _merge_limits(self, wanted: QuotaLimits, here: QuotaLimits) -> bool:
         """Set the limits, unless those here come from no import. Return whether the account has them now."""

@@ -10,6 +10,7 @@ from sora.migration.dovecot.doveadm import DovecotMailLocation
 from sora.migration.dovecot.move_directions import MoveToDovecot, MoveTools
 from sora.migration.dovecot.moves import AccountMoves, MovePlan
 from sora.migration.dovecot.scripts import DovecotScripts
+from sora.migration.dovecot.survey import DovecotSurvey
 from sora.migration.maildir.import_options import ImportOptions
 from sora.migration.maildir.state_database import FILE_NAME, MaildirStateDatabase
 from sora.migration.safe_files import PathUnreadable
@@ -75,7 +76,8 @@ class MoveBackTests(AccountCase):
         self.get_result(self.tools.copy_user(report := AccountReport(ANN, "")))
         return report
 
-    def test_quota_that_differs_from_that_of_dovecot_is_named_and_not_copied(self) -> None:
+    def test_quota_that_differs_from_a_shared_one_of_dovecot_is_named_and_not_copied(self) -> None:
+        self.patch(DovecotSurvey, "find_own_quota", lambda _: None)
         self.get_result(self.store.quotas.update_limits(self.account.id, {"storage": 1_000_000}))
         for storage, messages, there in (
             ([977, 9000], [], None),
@@ -86,6 +88,11 @@ class MoveBackTests(AccountCase):
             self.tools.dovecot.ask_quota_limits = {ANN: {"STORAGE": storage, "MESSAGE": messages}}.get
             expected = [f"Dovecot: the quota stays 1,000,000 bytes here, and is {there} there"] if there else []
             self.assertEqual([remark.partition(";")[0] for remark in self.copy_user().remarks], expected)
+
+    def test_own_quota_that_dovecot_has_rounded_is_the_same_one(self) -> None:
+        self.get_result(self.store.quotas.update_limits(self.account.id, {"storage": 1_000_000}))
+        self.tools.dovecot.ask_quota_limits = lambda *_: {"STORAGE": [977], "MESSAGE": []}
+        self.assertEqual(self.copy_user().remarks, [])
 
     def test_messages_that_dsync_rewrites_after_the_switch_are_not_doubled(self) -> None:
         self.get_result(self.store.accounts.pause(self.account.id, 30))

@@ -170,6 +170,20 @@ class SecondFactorTests(SignInTestCase):
         change = {"current": PASSWORD, "new": "another secret of hers"}
         self.assertEqual(self.call("PUT", "/password", change, token=self.cookies["sora"]).status, 204)
 
+    def test_change_of_the_password_does_not_undo_a_reset_during_its_hashing(self) -> None:
+        self.enrol()
+        hash_new_password = PasswordHasher.hash_new_password
+        account = self.successResultOf(self.store.accounts.read_account(ANN))
+
+        def reset_and_hash(*arguments: Any) -> Any:
+            self.successResultOf(self.store.accounts.set_password(account.id, None))
+            return hash_new_password(*arguments)
+
+        self.patch(PasswordHasher, "hash_new_password", reset_and_hash)
+        change = {"current": PASSWORD, "new": "another secret of hers"}
+        self.assertEqual(self.call("PUT", "/password", change, token=self.cookies["sora"]).status, 401)
+        self.assertIsNone(self.successResultOf(self.store.credentials.find_main_hash(account.id)))
+
     def test_user_must_add_a_second_factor_at_login_if_the_domain_requires_one(self) -> None:
         self.send_password()
         self.successResultOf(self.store.second_factors.set_required("example.org", is_required=True))

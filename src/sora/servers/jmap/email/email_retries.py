@@ -88,7 +88,7 @@ async def retry_with_newer_views(
             for context in contexts:
                 await context.reload_view()
     given_up = [id for id, times in times_outdated.items() if times == PLANS_MAX]
-    return dict.fromkeys(given_up, SetError("notFound", "the Email was deleted or moved meanwhile"))
+    return dict.fromkeys(given_up, SetError("rateLimit", "other clients keep changing the Email: try again"))
 
 
 async def _mark_incomplete_removals(

@@ -19,7 +19,7 @@ class EmailRetryTests(SynchronousTestCase):
             return {"busy": RetryReason.VIEW_OUTDATED}
 
         given_up = self.successResultOf(Deferred.fromCoroutine(retry_with_newer_views(attempt, ["calm", "busy"])))
-        self.assertEqual({id: error.to_json()["type"] for id, error in given_up.items()}, {"busy": "notFound"})
+        self.assertEqual({id: error.to_json()["type"] for id, error in given_up.items()}, {"busy": "rateLimit"})
         self.assertEqual(attempts, [["calm", "busy"]] + [["busy"]] * (PLANS_MAX - 1))
 
     def test_conflict_on_one_email_does_not_fail_the_jmap_update_of_another(self) -> None:

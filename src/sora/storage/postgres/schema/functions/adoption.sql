@@ -45,6 +45,8 @@ CREATE OR REPLACE FUNCTION replace_uid_validity(
 ) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
     PERFORM lock_mailbox(target_id);
+    -- Clients may know UIDs from after the backup. VANISHED names only those below UIDNEXT.
+    next_uid := greatest(next_uid, (SELECT former_uid_next FROM database_epoch));
     UPDATE mailboxes SET uid_validity = validity, uid_next = greatest(uid_next, next_uid),
            recent_from = greatest(uid_next, next_uid), recent = 0,
            highest_modseq = highest_modseq + 1, forgotten_modseq = highest_modseq + 1
@@ -98,9 +100,20 @@ END $$;
 COMMENT ON FUNCTION record_former_modseq IS
     'Record the modseq of a mailbox that is gone, so that it gets a higher one if it returns with its UIDVALIDITY.';
 
+CREATE OR REPLACE FUNCTION record_former_uids(next_uids bigint[]) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    -- Only imports give higher ones, which would use up the UIDs of other mailboxes. Every recovery skips the lower ones.
+    highest constant bigint := (SELECT max(uid) FROM unnest(next_uids) AS uid WHERE uid BETWEEN 100000 AND 1000000000);
+BEGIN
+    UPDATE database_epoch SET former_uid_next = highest WHERE former_uid_next < highest;
+END $$;
+COMMENT ON FUNCTION record_former_uids IS
+    'Record the UIDNEXT of mailboxes that are gone, so that none gets a lower one if it returns with its UIDVALIDITY.';
+
 CREATE OR REPLACE FUNCTION record_deleted_modseqs() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     PERFORM record_former_modseq(max(skip_modseqs(highest_modseq, greatest(current_epoch() - epoch, 0)))) FROM old_rows;
+    PERFORM record_former_uids(array_agg(skip_uids(uid_next, greatest(current_epoch() - epoch, 0)))) FROM old_rows;
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION record_deleted_modseqs IS 'Call `record_former_modseq` for deleted mailboxes.';
+COMMENT ON FUNCTION record_deleted_modseqs IS 'Call `record_former_modseq` and `record_former_uids` for deleted mailboxes.';

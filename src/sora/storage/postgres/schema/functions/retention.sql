@@ -26,15 +26,16 @@ BEGIN
                      JOIN unnest(names, ages) AS u (name, age) ON p.name = u.name OR p.special_use = '\' || u.name) AS p
              WHERE a.account_id <> 0
         )
-        SELECT b.id, now() - make_interval(secs => least(everywhere, r.age)) AS since
+        SELECT b.id, r.since
           FROM mailboxes AS b JOIN ruled USING (account_id)
          CROSS JOIN LATERAL (
-               SELECT min(u.age) AS age FROM unnest(ruled.roots, ruled.root_ages) AS u (root, age)
-                WHERE starts_with(b.name || '/', u.root || '/')) AS r
+               SELECT now() - make_interval(secs => least(everywhere, min(u.age))) AS since
+                 FROM unnest(ruled.roots, ruled.root_ages) AS u (root, age)
+                WHERE starts_with(b.name || '/', u.root || '/')
+                  AND (b.renamed_at IS NULL OR b.renamed_at < now() - make_interval(secs => u.age))) AS r
          WHERE b.id > after AND b.id <= upto AND b.messages > 0
            AND NOT EXISTS (SELECT FROM held_accounts AS k WHERE k.account_id = b.account_id)
-           AND (SELECT m.save_date FROM messages AS m WHERE m.mailbox_id = b.id ORDER BY m.uid LIMIT 1)
-               < now() - make_interval(secs => least(everywhere, r.age))
+           AND (SELECT m.save_date FROM messages AS m WHERE m.mailbox_id = b.id ORDER BY m.uid LIMIT 1) < r.since
          ORDER BY b.id
     LOOP
         SELECT * INTO box FROM mailboxes WHERE id = one.id FOR NO KEY UPDATE;
