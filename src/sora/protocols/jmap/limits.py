@@ -9,6 +9,8 @@ from sora.core import limits
 
 ORIGIN_PARAMETERS: Final = {"X-ANSWERS": "$answered", "X-FORWARDS": "$forwarded"}
 """Envelope parameters that name an account and an Email, with the keyword that it gets when the message leaves."""
+COPY_PARAMETER: Final = "X-COPY-TO"
+"""The envelope parameter that names another account and its mailbox, which gets a copy of the message."""
 
 
 @attrs.frozen(kw_only=True)
@@ -67,7 +69,7 @@ class JmapLimits:
 def make_submission_capability(section: SubmissionSection, size_max: int) -> dict[str, object]:
     """Return the account's capability `urn:ietf:params:jmap:submission`."""
     extensions: dict[str, list[str]] = {"SIZE": [str(size_max)], "DSN": []}
-    extensions |= {name: [] for name in ORIGIN_PARAMETERS}
+    extensions |= {name: [] for name in (*ORIGIN_PARAMETERS, COPY_PARAMETER)}
     if section.max_delay:
         extensions["FUTURERELEASE"] = [str(int(section.max_delay))]
     return {"maxDelayedSend": int(section.max_delay), "submissionExtensions": extensions}

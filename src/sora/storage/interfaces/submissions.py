@@ -99,6 +99,21 @@ class SubmissionOrigin:
 
 
 @attrs.frozen(kw_only=True)
+class TeamCopy:
+    """The copy of a sent Email for a mailbox of another account. It is made in the transaction that sends.
+
+    Canceling removes it. The outcome removes its keyword `$scheduled`, and a failed recipient gives it `$undelivered`.
+    """
+
+    source: MailboxId
+    uid: int
+    """A message of the Email that `NewSubmission.basis` names."""
+    target: MailboxId
+    is_seen: bool
+    is_scheduled: bool
+
+
+@attrs.frozen(kw_only=True)
 class NewSubmission:
     """A message to be sent."""
 
@@ -121,6 +136,7 @@ class NewSubmission:
     filing: EmailFiling = EmailFiling()
     basis: Sequence[FilingBasis] = ()
     origin: SubmissionOrigin | None = None
+    team_copy: TeamCopy | None = None
     actor: Actor
 
 
@@ -170,7 +186,7 @@ class SubmissionStore(RecipientCounter, Protocol):
         """Queue a message for all recipients and file it, in one transaction.
 
         Raises `LimitReached` if the account would send mail to more than `hourly_max` recipients within an hour,
-        `NoSuchMessage` if `NewSubmission.basis` is outdated, and the errors of the changes in `NewSubmission.filing`.
+        `NoSuchMessage` if `NewSubmission.basis` is outdated, and the errors of the filing and of the team's copy.
         """
 
     def submit_receipts(

@@ -21,7 +21,7 @@ from sora.core.errors import (
     SoraError,
     Temporary,
 )
-from sora.core.ids import EmailId, ThreadId
+from sora.core.ids import EmailId, MailboxId, ThreadId
 from sora.mail.address_directory import find_own_addresses
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.email_plan import EmailChange, MessageAction, MessageOperation, plan_operations
@@ -51,6 +51,7 @@ from sora.storage.interfaces.submissions import (
     StoredSubmission,
     SubmissionOrigin,
     SubmissionStatus,
+    TeamCopy,
 )
 
 _log = Logger()
@@ -64,7 +65,8 @@ async def send_email(
     """Queue the Email that an EmailSubmission object names. Raises `SetError`.
 
     In the same transaction the Email is changed by a `patch`, or removed from all mailboxes. If the Email cannot be
-    changed, the message is sent nevertheless, and the caller repeats the change to report the error.
+    changed, the message is sent nevertheless, and the caller repeats the change to report the error. If a team
+    cannot get its copy, the returned envelope lacks that parameter.
     """
     if not context.services.has_relay:
         raise SetError("forbiddenToSend", "this server cannot send mail: its setting relay.type is empty")
@@ -96,6 +98,7 @@ async def _plan_and_send(
     filing = await _plan_filing(context, email, copies, patch, is_removed=is_removed)
     if patch and filing is not None and not filing.mailboxes:
         await _check_not_repeated(context, email, envelope, now)
+    envelope, team_copy = await _plan_team_copy(context, envelope, copies[0], now)
     submission = NewSubmission(
         account=context.account,
         identity=identity.id,
@@ -111,11 +114,12 @@ async def _plan_and_send(
         body=ref.id,
         delay=delay,
         filing=filing or EmailFiling(),
-        basis=_list_basis(await context.get_view(), copies, filing) if filing else (),
+        basis=_list_basis(await context.get_view(), copies, filing or EmailFiling()) if filing or team_copy else (),
         origin=await _find_origin(context, envelope),
+        team_copy=team_copy,
         actor=context.user.actor,
     )
-    queued = await _submit(context, submission)
+    submission, queued = await _submit(context, _list_variants(submission, envelope))
     context.forget_view()
     _log.info(
         "{address} sends message {id} to {count} recipients",
@@ -136,25 +140,34 @@ async def _plan_and_send(
     )
 
 
-async def _submit(context: JmapContext, submission: NewSubmission) -> QueuedSubmission:
-    """Queue a message, without filing it if that fails. Raises `SetError`."""
-    services, rate_limit = context.services, context.services.sending.rate_limit
+def _list_variants(submission: NewSubmission, envelope: SubmissionEnvelope) -> list[NewSubmission]:
+    """Return a submission, and its forms without the team's copy, without the filing, and without both."""
+    variants = [submission]
+    if submission.team_copy is not None:
+        without_copy = json.dumps(envelope.drop_copy_target().to_json())
+        variants.append(attrs.evolve(submission, team_copy=None, envelope=without_copy))
+    if submission.filing != EmailFiling():
+        variants += [attrs.evolve(variant, filing=EmailFiling()) for variant in variants]
+    return variants
+
+
+async def _submit(context: JmapContext, variants: Sequence[NewSubmission]) -> tuple[NewSubmission, QueuedSubmission]:
+    """Queue the first variant of a submission that the store accepts, and return it. Raises `SetError`."""
+    services, (submission, *others) = context.services, variants
     try:
-        try:
-            queued = await services.submissions.submit(submission, hourly_max=rate_limit)
-        except (Temporary, CommitUnknown, NoSuchMessage):
-            raise
-        except SoraError:
-            if submission.filing == EmailFiling():
-                raise
-            submission = attrs.evolve(submission, filing=EmailFiling())
-            queued = await services.submissions.submit(submission, hourly_max=rate_limit)
-    except LimitReached as error:
-        raise SetError("rateLimit", str(error)) from None
-    except Impossible as error:
-        raise SetError("forbiddenToSend", str(error)) from None
+        queued = await services.submissions.submit(submission, hourly_max=services.sending.rate_limit)
+    except (Temporary, CommitUnknown, NoSuchMessage):
+        raise
+    except SoraError as error:
+        if others:
+            return await _submit(context, others)
+        if isinstance(error, LimitReached):
+            raise SetError("rateLimit", str(error)) from None
+        if isinstance(error, Impossible):
+            raise SetError("forbiddenToSend", str(error)) from None
+        raise
     await services.changer.record_transfers(queued.transfers, context.user.address)
-    return queued
+    return submission, queued
 
 
 # ------------------------------------------------------------ what is sent
@@ -182,6 +195,33 @@ async def _find_origin(context: JmapContext, envelope: SubmissionEnvelope) -> Su
     for copy in (await owner.get_view()).find_email(email):
         return SubmissionOrigin(keyword, owner.account, email, copy.mailbox.row.id, copy.uid)
     return SubmissionOrigin(keyword, owner.account, email)
+
+
+async def _plan_team_copy(
+    context: JmapContext, envelope: SubmissionEnvelope, original: EmailCopy, now: datetime
+) -> tuple[SubmissionEnvelope, TeamCopy | None]:
+    """Return the envelope, and the copy that it asks for. Without the right for that, it loses its parameter."""
+    if (named := envelope.find_copy_target()) is None:
+        return envelope, None
+    try:
+        team = await context.enter_account(named[0])
+    except MethodError:
+        return envelope.drop_copy_target(), None
+    view = await team.get_view()
+    target = view.mailboxes.get(MailboxId(parse_id(ObjectKind.MAILBOX, named[1]) or 0))
+    if team.account == context.account or target is None or "i" not in target.row.rights:
+        return envelope.drop_copy_target(), None
+    if view.find_email(original.mailbox.columns.emails[original.position]):
+        # Canceling must not remove what an earlier sending has left there.
+        return envelope, None
+    team.forget_view()
+    return envelope, TeamCopy(
+        source=original.mailbox.row.id,
+        uid=original.uid,
+        target=target.row.id,
+        is_seen="s" in target.row.rights,
+        is_scheduled=envelope.find_delay(now, default=0) > 0,
+    )
 
 
 async def _read_header(context: JmapContext, copy: EmailCopy) -> tuple[BodyRef, SentHeader]:

@@ -211,6 +211,11 @@ class PostgresMessages(MessageInserter, FlagChanger, MessageColumnReader, Messag
             calls.append(("remove_messages", named))
         return [(make_call_statement(name, list(parameters)).text, parameters) for name, parameters in calls]
 
+    def make_quota_lock(self, mailboxes: Sequence[MailboxId]) -> tuple[str, dict[str, Any]]:
+        """Return the statement that locks the quotas of mailboxes, for a transaction that adds messages later."""
+        parameters = {"boxes": format_integers(mailboxes), **self._policy.make_quota_parameters()}
+        return make_call_statement("lock_quota_room", list(parameters)).text, parameters
+
     def record_filing(self, filing: EmailFiling, actor: Actor) -> None:
         """Record moved and removed messages in the audit trail, after the transaction."""
         for source, uid, target in filing.moves:

@@ -52,10 +52,11 @@ class _SubmittedColumns(NamedTuple):
 _SUBMIT: Final = NamedRowStatement(
     """
 WITH made AS MATERIALIZED (
-    SELECT record_origin(
+    SELECT record_team_copy(record_origin(
         submit_mail(%(account)s, %(identity)s, %(email)s, %(thread)s, %(envelope)s, %(delay)s::float8, %(sender)s,
                     %(recipients)s, %(wishes)s, %(head)s, %(skip)s, %(body)s, %(hourly_max)s),
-        %(origin_keyword)s, %(origin_account)s, %(origin_email)s, %(origin_mailbox)s, %(origin_uid)s) AS id
+        %(origin_keyword)s, %(origin_account)s, %(origin_email)s, %(origin_mailbox)s, %(origin_uid)s
+    ), %(copy_mailbox)s) AS id
 )
 SELECT s.id, now() + make_interval(secs => %(delay)s::float8) AS send_at,
        b.id AS mailbox, b.uid_validity, b.uid_next, b.highest_modseq
@@ -93,6 +94,7 @@ _LOCK_MAILBOXES: Final = "SELECT FROM mailboxes WHERE id = ANY (%(mailboxes)s::b
 _CHECK_BASIS: Final = """
 SELECT check_filing_basis(%(mailbox)s, %(email)s, %(uids)s::bigint[], %(modseq)s, %(last_uid)s)
 """
+_PREPARE_COPY: Final = "SELECT prepare_team_copy(%(account)s, %(target)s, %(is_seen)s, %(is_scheduled)s)"
 _LIST: Final = SqlStatement("""
 SELECT s.id, s.identity_id, s.email_id, s.thread_id, s.envelope, s.send_at, s.status,
        (SELECT json_object_agg(r.address, json_build_array(r.outcome, r.reply))::text
@@ -120,16 +122,23 @@ class PostgresSubmissions:
 
     @returns_deferred
     async def submit(self, submission: NewSubmission, *, hourly_max: int) -> QueuedSubmission:
-        filing = submission.filing
+        filing, copy = submission.filing, submission.team_copy
+        if copy is not None:
+            filing = attrs.evolve(filing, copies=[*filing.copies, (copy.source, copy.uid, copy.target)])
         mailboxes = filing.mailboxes
         origin = {"account": submission.account, "sender": clean_text(submission.sender)}
         before: list[tuple[str, dict[str, Any]]] = [(_REFUSE_STOPPED, origin)]
+        if filing.copies:
+            # A delivery also locks the quota before its mailbox.
+            before.append(self._messages.make_quota_lock([target for _, _, target in filing.copies]))
         if locked := {*mailboxes, *(basis.mailbox for basis in submission.basis)}:
             before.append((_LOCK_MAILBOXES, {"mailboxes": format_integers(locked)}))
         for basis in submission.basis:
             known = {**attrs.asdict(basis), "uids": format_integers(basis.uids), "email": submission.email}
             before.append((_CHECK_BASIS, known))
         before += self._messages.list_filing_statements(filing, submission.actor)
+        if copy is not None:
+            before.append((_PREPARE_COPY, {"account": submission.account, **attrs.asdict(copy)}))
         parameters = {
             "account": submission.account,
             "identity": submission.identity,
@@ -145,6 +154,7 @@ class PostgresSubmissions:
             "body": submission.body,
             "hourly_max": hourly_max,
             "mailboxes": format_integers(mailboxes),
+            "copy_mailbox": copy and copy.target,
             **{
                 f"origin_{name}": getattr(submission.origin, name, None) for name in attrs.fields_dict(SubmissionOrigin)
             },

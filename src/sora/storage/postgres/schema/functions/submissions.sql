@@ -81,12 +81,13 @@ BEGIN
        OR cardinality(waiting.ids) < (SELECT count(*) FROM submission_recipients WHERE submission_id = submission) THEN
         RETURN '{}';
     END IF;
+    PERFORM withdraw_team_copy(s) FROM submissions AS s WHERE s.id = submission AND s.copy_account IS NOT NULL;
     UPDATE submissions SET status = 'canceled' WHERE id = submission;
     RETURN waiting.ids;
 END $$;
 COMMENT ON FUNCTION cancel_submission IS
-    'Mark a submission as canceled. Returns its queued messages, which the caller deletes, or none if one may have been '
-    'sent already.';
+    'Mark a submission as canceled, and remove its team''s copy. Returns its queued messages, which the caller deletes, '
+    'or none if one may have been sent already.';
 
 CREATE OR REPLACE FUNCTION record_origin(
     submission bigint, keyword text, account bigint, email bigint, box_id bigint, message_uid bigint
@@ -104,53 +105,144 @@ COMMENT ON FUNCTION record_origin IS
     'Record the Email that a submission answers or forwards, if `keyword` is given, and return the submission''s id. '
     'box_id, message_uid: one message of that Email, if one is known.';
 
-CREATE OR REPLACE FUNCTION mark_origin(sent submissions) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION prepare_team_copy(account bigint, box_id bigint, is_seen boolean, is_scheduled boolean)
+RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    -- `admit_keywords` and `change_flags` get the limits of core/limits.py.
+    -- These are the limits of core/limits.py.
     keywords_max constant integer := 200;
     message_keywords_max constant integer := 50;
-    is_answer constant boolean := sent.origin_keyword = '$answered';
-    boxes bigint[];
-    hint bigint := sent.origin_body;
-    marked record;
+    box constant mailboxes := lock_mailbox(box_id);
+    runs constant bigint[] := ARRAY[box.uid_next - 1, box.uid_next - 1];
 BEGIN
-    IF sent.origin_account = sent.account_id THEN
-        boxes := ARRAY(SELECT id FROM mailboxes WHERE account_id = sent.account_id);
-    ELSE
-        boxes := ARRAY(SELECT b.id FROM list_shared_mailboxes(sent.account_id) AS v JOIN mailboxes AS b ON b.id = v.mailbox_id
-                        WHERE b.account_id = sent.origin_account AND compute_rights(b.id, sent.account_id) LIKE '%r%w%');
+    PERFORM store_flags(ARRAY[box_id], '{1}', runs, '{2}', '{0}', ARRAY[is_seen::integer], '{replace}',
+                        ARRAY[CASE WHEN is_scheduled THEN '$scheduled' ELSE '' END], '{NULL}', keywords_max,
+                        message_keywords_max, true);
+    IF box.private_seen AND is_seen THEN
+        PERFORM store_flags_as(account, ARRAY[box_id], '{1}', runs, '{2}', '{-1}', '{1}', '{add}', '{NULL}', '{NULL}',
+                               keywords_max, message_keywords_max, true);
     END IF;
-    IF NOT EXISTS (SELECT FROM messages WHERE body_id = hint AND email_id = sent.origin_email) THEN
+END $$;
+COMMENT ON FUNCTION prepare_team_copy IS
+    'Replace the flags of the message that this transaction has just copied into a mailbox, which are still its author''s.';
+
+CREATE OR REPLACE FUNCTION record_team_copy(submission bigint, box_id bigint) RETURNS bigint LANGUAGE plpgsql AS $$
+BEGIN
+    IF box_id IS NOT NULL THEN
+        UPDATE submissions SET (copy_account, copy_mailbox, copy_uid, copy_body) = (
+            SELECT b.account_id, b.id, m.uid, m.body_id
+              FROM mailboxes AS b JOIN messages AS m ON m.mailbox_id = b.id AND m.uid = b.uid_next - 1 WHERE b.id = box_id)
+         WHERE id = submission;
+    END IF;
+    RETURN submission;
+END $$;
+COMMENT ON FUNCTION record_team_copy IS
+    'Record the last message of a mailbox as the team''s copy of a submission, if `box_id` is given. Returns `submission`.';
+
+CREATE OR REPLACE FUNCTION list_permitted_mailboxes(account bigint, owner bigint, rights_pattern text) RETURNS bigint[]
+LANGUAGE plpgsql AS $$
+BEGIN
+    IF owner = account THEN
+        RETURN ARRAY(SELECT id FROM mailboxes WHERE account_id = account);
+    END IF;
+    RETURN ARRAY(SELECT b.id FROM list_shared_mailboxes(account) AS v JOIN mailboxes AS b ON b.id = v.mailbox_id
+                  WHERE b.account_id = owner AND compute_rights(b.id, account) ~ rights_pattern);
+END $$;
+COMMENT ON FUNCTION list_permitted_mailboxes IS
+    'Return the mailboxes of `owner` in which the rights of `account` match a regular expression.';
+
+CREATE OR REPLACE FUNCTION lock_email_messages(boxes bigint[], email bigint, body_hint bigint)
+RETURNS TABLE (box_id bigint, message_uid bigint) LANGUAGE plpgsql AS $$
+DECLARE
+    hint bigint := body_hint;
+BEGIN
+    IF NOT EXISTS (SELECT FROM messages WHERE body_id = hint AND email_id = email) THEN
         -- This reads all messages of the mailboxes.
-        SELECT body_id INTO hint FROM messages WHERE mailbox_id = ANY (boxes) AND email_id = sent.origin_email LIMIT 1;
+        SELECT body_id INTO hint FROM messages WHERE mailbox_id = ANY (boxes) AND email_id = email LIMIT 1;
     END IF;
-    -- With the locks, no message leaves its mailbox before it has the mark. They are taken in the order of all statements.
+    -- With the locks, no message leaves its mailbox before it is changed. They are taken in the order of all statements.
     PERFORM FROM mailboxes WHERE id = ANY (boxes) AND id = ANY (ARRAY(SELECT mailbox_id FROM messages WHERE body_id = hint))
       ORDER BY id FOR NO KEY UPDATE;
-    FOR marked IN SELECT * FROM (SELECT mailbox_id, uid, email_id FROM messages WHERE body_id = hint OFFSET 0) AS m
-                   WHERE email_id = sent.origin_email AND mailbox_id = ANY (boxes) ORDER BY mailbox_id
-    LOOP
-        BEGIN
-            -- Bit 2 is \Answered.
-            PERFORM store_flags(
-                ARRAY[marked.mailbox_id], '{1}', ARRAY[marked.uid, marked.uid], '{2}', '{-1}',
-                ARRAY[CASE WHEN is_answer THEN 2 ELSE 0 END], '{add}', ARRAY[CASE WHEN NOT is_answer THEN '$Forwarded' END],
-                '{NULL}', keywords_max, message_keywords_max, true);
-        EXCEPTION WHEN SQLSTATE 'SO000' THEN
-            -- The message has left. If a refused mark undid the record of that, it would be sent again.
-            NULL;
-        END;
-    END LOOP;
+    RETURN QUERY SELECT m.mailbox_id, m.uid::bigint
+                   FROM (SELECT mailbox_id, uid, email_id FROM messages WHERE body_id = hint OFFSET 0) AS m
+                  WHERE m.email_id = email AND m.mailbox_id = ANY (boxes) ORDER BY m.mailbox_id;
+END $$;
+COMMENT ON FUNCTION lock_email_messages IS 'Return the messages of an Email in some mailboxes, and lock their mailboxes.';
+
+CREATE OR REPLACE FUNCTION try_marking(box_id bigint, message_uid bigint, mode text, flag integer, keyword text)
+RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    -- These are the limits of core/limits.py.
+    keywords_max constant integer := 200;
+    message_keywords_max constant integer := 50;
+BEGIN
+    PERFORM store_flags(ARRAY[box_id], '{1}', ARRAY[message_uid, message_uid], '{2}', '{-1}', ARRAY[flag], ARRAY[mode],
+                        ARRAY[keyword], '{NULL}', keywords_max, message_keywords_max, true);
+EXCEPTION WHEN SQLSTATE 'SO000' THEN
+    -- If a refused mark undid the record of a sending, the message would be sent again.
+    NULL;
+END $$;
+COMMENT ON FUNCTION try_marking IS 'Add a flag to a message, or add or remove a keyword, unless a limit forbids it.';
+
+CREATE OR REPLACE FUNCTION mark_origin(sent submissions) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    is_answer constant boolean := sent.origin_keyword = '$answered';
+BEGIN
+    -- Bit 2 is \Answered.
+    PERFORM try_marking(box_id, message_uid, 'add', CASE WHEN is_answer THEN 2 ELSE 0 END,
+                        CASE WHEN NOT is_answer THEN '$Forwarded' END)
+       FROM lock_email_messages(list_permitted_mailboxes(sent.account_id, sent.origin_account, 'r.*w'), sent.origin_email,
+                                sent.origin_body);
 END $$;
 COMMENT ON FUNCTION mark_origin IS
     'Mark the Email that a submission answers or forwards, in each mailbox in which its sender may now set flags.';
 
+CREATE OR REPLACE FUNCTION lock_team_copies(sent submissions, rights_pattern text)
+RETURNS TABLE (box_id bigint, message_uid bigint) LANGUAGE plpgsql AS $$
+DECLARE
+    boxes constant bigint[] := list_permitted_mailboxes(sent.account_id, sent.copy_account, rights_pattern);
+BEGIN
+    RETURN QUERY SELECT * FROM lock_email_messages(boxes || sent.copy_mailbox, sent.email_id, sent.copy_body) AS m
+                  WHERE m.box_id = ANY (boxes) OR m.message_uid = sent.copy_uid;
+END $$;
+COMMENT ON FUNCTION lock_team_copies IS
+    'Return and lock the copy that a submission has made, and what colleagues have made of it where its sender has rights.';
+
+CREATE OR REPLACE FUNCTION mark_team_copy(sent submissions, has_failed boolean) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM try_marking(box_id, message_uid, 'remove', 0, '$scheduled'),
+            try_marking(box_id, message_uid, CASE WHEN has_failed THEN 'add' ELSE 'remove' END, 0, '$undelivered')
+       FROM lock_team_copies(sent, 'r.*w');
+END $$;
+COMMENT ON FUNCTION mark_team_copy IS 'Show in the team''s copy of a submission that it no longer waits, and whether it has failed.';
+
+CREATE OR REPLACE FUNCTION withdraw_team_copy(sent submissions) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    author constant text := (SELECT address FROM addresses WHERE account_id = sent.account_id AND is_primary);
+BEGIN
+    PERFORM remove_messages(box_id, ARRAY[message_uid, message_uid], sent.account_id, author, 'jmap', '')
+       FROM lock_team_copies(sent, '^(?=.*r)(?=.*t)(?=.*e)');
+    PERFORM mark_team_copy(sent, true);
+END $$;
+COMMENT ON FUNCTION withdraw_team_copy IS
+    'Remove the team''s copy of a canceled submission. Where its sender may not do that, it is marked as undelivered.';
+
 CREATE OR REPLACE FUNCTION record_submission_outcome(submission bigint, recipient text, new_outcome text, new_reply text)
 RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    sent submissions;
 BEGIN
-    -- This comes first, because a transaction that submits also locks mailboxes before submissions.
-    IF new_outcome = 'sent' THEN
-        PERFORM mark_origin(s) FROM submissions AS s WHERE s.id = submission AND s.origin_keyword IS NOT NULL;
+    -- The mailboxes come first, because a transaction that submits also locks mailboxes before submissions.
+    SELECT * INTO sent FROM submissions WHERE id = submission;
+    IF new_outcome <> 'queued' AND sent.copy_account IS NOT NULL THEN
+        -- Both marks need their mailboxes, in the order of all statements. The locks also let recipients take turns.
+        PERFORM FROM mailboxes
+          WHERE id = ANY (sent.copy_mailbox || ARRAY(SELECT mailbox_id FROM messages WHERE body_id IN (sent.copy_body, sent.origin_body)))
+            AND account_id IN (sent.copy_account, sent.origin_account) ORDER BY id FOR NO KEY UPDATE;
+        PERFORM mark_team_copy(sent, new_outcome = 'failed' OR EXISTS (
+            SELECT FROM submission_recipients WHERE submission_id = submission AND address <> recipient AND outcome = 'failed'));
+    END IF;
+    IF new_outcome = 'sent' AND sent.origin_keyword IS NOT NULL THEN
+        PERFORM mark_origin(sent);
     END IF;
     UPDATE submission_recipients SET outcome = new_outcome, reply = new_reply
      WHERE submission_id = submission AND address = recipient;
@@ -159,7 +251,8 @@ BEGIN
      WHERE id = submission;
 END $$;
 COMMENT ON FUNCTION record_submission_outcome IS
-    'Record the relay''s reply for one recipient of a submission. The first acceptance marks the Email that it answers.';
+    'Record the relay''s reply for one recipient of a submission, also in its team''s copy. The first acceptance marks the '
+    'Email that it answers.';
 
 CREATE OR REPLACE FUNCTION report_outgoing_error() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
