@@ -96,6 +96,28 @@ def normalize_domain_name(text: str) -> str:
     return lowered
 
 
+def encode_domain_part(text: str) -> str:
+    """Return a part of an address with its domain in A-labels, for a search. A text without `@` counts as a domain."""
+    local, at, domain = text.rpartition("@")
+    try:
+        return local + at + ".".join(label if label.isascii() else _to_a_labels(label) for label in domain.split("."))
+    except AddressInvalid:
+        return text
+
+
+def decode_domain_part(text: str) -> str:
+    """Return an address with its domain in Unicode. A malformed domain stays as it is."""
+    local, at, domain = text.rpartition("@")
+    try:
+        return local + at + ".".join(map(_decode_label, domain.split(".")))
+    except UnicodeError:
+        return text
+
+
+def _decode_label(label: str) -> str:
+    return label[4:].encode("ascii").decode("punycode") if label.startswith("xn--") else label
+
+
 def _to_a_labels(domain: str) -> str:
     """Return a domain in A-labels, even if IDNA 2008 forbids it: registries have sold such names, mostly emoji."""
     try:

@@ -98,6 +98,8 @@ def _print_message(message: TracedMessage) -> None:
     outcome = _OUTCOME_TEXTS[message.outcome]
     if message.outcome is DeliveryFate.TAKEN and message.members:
         outcome = "forwarded"
+    elif message.outcome is DeliveryFate.DEFERRED and message.original_recipient:
+        outcome = "deferred; sora tries again"
     elif message.outcome is DeliveryFate.SENT:
         location = f" the relay {make_visible(message.peer)}" if message.peer else " Postfix"
     print_text(

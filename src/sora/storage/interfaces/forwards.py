@@ -66,6 +66,7 @@ class ForwardSummary:
     address: str
     is_list: bool
     targets: int
+    members_may_send: bool = False
 
 
 @attrs.frozen(kw_only=True)

@@ -47,6 +47,14 @@ class ColleagueTests(JmapTestCase):
                     self.method("Colleague/search", text=text)["list"], [{"name": name, "email": address}], text
                 )
 
+    def test_domain_with_an_umlaut_is_found_in_both_spellings_while_it_is_typed(self) -> None:
+        address = "jo@xn--bcher-kva.example"
+        self.add(address, "Jo")
+        seeker = self.add("al@xn--bcher-kva.example", "Al")
+        for text, count in (("jo@bü", 1), ("jo@Bücher.example", 1), (address, 1), ("jo@müller.example", 0)):
+            found = self.successResultOf(self.store.identities.find_colleagues(seeker, [text], limit=3))
+            self.assertEqual([one.address for one in found], [address] * count, text)
+
     def test_address_is_found_by_its_beginning_and_by_its_parts(self) -> None:
         self.add("kim.stone@example.org", "")
         for text in ("kim", "Stone", "kim.stone@exa"):
