@@ -1,11 +1,13 @@
 """Answers the questions of filter scripts about mailboxes, annotations, address lists and earlier messages."""
 
+import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
 from blake3 import blake3
 
+from sora.core.address import ADDRESS_MAX, decode_domain_part, encode_domain_part
 from sora.core.criteria import HeaderCriterion, SearchCriteria, loosen_criteria
 from sora.core.errors import NoSuchMailbox, NotPermitted
 from sora.core.ids import AccountId, MailboxId, Uid
@@ -19,12 +21,13 @@ from sora.sieve.actions import Answer, Question
 from sora.sieve.match import LIST_PREFIX
 from sora.sieve.message import ScriptMessage
 from sora.storage.interfaces.annotations import AnnotationDepth
+from sora.storage.interfaces.contacts import ContactStore
 from sora.storage.interfaces.mail_store import MailboxStore, MessageStore
 from sora.storage.interfaces.model import MailboxListing, MailboxRow
 from sora.storage.interfaces.scripts import ScriptStore
 
 ADDRESS_BOOK: Final = f"{LIST_PREFIX}addrbook:default"
-"""The user's own address book: all addresses to which a message in his \\Sent mailbox was sent."""
+"""The user's own address book: her contacts, and the recipients of the messages in her \\Sent mailbox."""
 ALL_UIDS: Final = 2**32 - 1
 
 
@@ -69,6 +72,7 @@ class ScriptFacts:
         mailboxes: MailboxStore,
         messages: MessageStore,
         scripts: ScriptStore,
+        contacts: ContactStore,
         sharing: MailboxSharing,
         metadata: MetadataUseCases,
         lists: Callable[[], Mapping[str, Iterable[str]]] = dict,
@@ -78,6 +82,7 @@ class ScriptFacts:
         self._mailboxes = mailboxes
         self._messages = messages
         self._scripts = scripts
+        self._contacts = contacts
         self._sharing = sharing
         self._metadata = metadata
         self._lists = lists
@@ -142,6 +147,8 @@ class ScriptFacts:
             return next((member for member in self._lists()[name] if member.lower() == lower_value), None)
         if name.lower() != ADDRESS_BOOK or not value:
             return None
+        if await self._is_contact(account, value.lower()):
+            return value
         listing = await self._mailboxes.read_listing(account)
         sent = next((row for row in listing.mailboxes if row.special_use == "\\Sent"), None)
         if sent is None:
@@ -149,6 +156,18 @@ class ScriptFacts:
         criteria = loosen_criteria(SearchCriteria((HeaderCriterion("to", fold_text(value)),)))
         result = await self._messages.search(sent.id, criteria, recent_from=Uid(0), uid_max=ALL_UIDS)
         return value if result.uids else None
+
+    async def _is_contact(self, account: AccountId, address: str) -> bool:
+        if len(address) > ADDRESS_MAX:
+            return False
+        spellings = {address, encode_domain_part(address), decode_domain_part(address)}
+        for text in await self._contacts.find_cards_with(account, spellings):
+            card = json.loads(text)
+            addresses = {email["address"].lower() for email in (card.get("emails") or {}).values()}
+            # The webmail keeps settings in cards of this kind, such as the senders whose pictures are shown.
+            if card.get("kind") != "application" and addresses & spellings:
+                return True
+        return False
 
 
 def may_deliver_to(row: MailboxRow) -> bool:
