@@ -1,6 +1,6 @@
 // Signs the user in and out. The server keeps the sign-in in a cookie that no script can read.
 
-import { accountId, ask, hasUser, restartPage, STORED_ACCOUNT } from "./jmap/connection.js";
+import { accountId, ask, call, hasUser, restartPage, SignedOut, STORED_ACCOUNT, Unreachable } from "./jmap/connection.js";
 import { forgetNotifications } from "./mail/notifications.js";
 import { notify } from "./notices.js";
 import { SignInRequests } from "./sign-in/requests.js";
@@ -63,9 +63,22 @@ export function askForSignIn(reason) {
   changed();
 }
 
+/** Change the user's password, which ends all sign-ins. If the answer is lost, the end of this one tells the result. */
+export async function changeOwnPassword(currentPassword, newPassword) {
+  try {
+    await call(["Password/change", { currentPassword, newPassword }]);
+  } catch (error) {
+    const hasEnded = () => call(["SignIn/get", { ids: [] }]).then(() => false, (reason) => reason instanceof SignedOut);
+    if (!(error instanceof Unreachable && (await hasEnded()))) throw error;
+  }
+  await renewSignIn(newPassword);
+}
+
 /** Sign in again after the password has changed, for as long as before. */
 export function renewSignIn(password) {
-  return signIn(state.address, password, localStorage.getItem(MARK) === STAYS).catch(() => askForSignIn(""));
+  // The sign-in page confirms the change, if it must ask for a second factor.
+  pending.reason = t("access.changed");
+  return signIn(state.address, password, localStorage.getItem(MARK) === STAYS).catch(() => askForSignIn(pending.reason));
 }
 
 /** Sign out here, or on all devices. Nothing of the mail stays in any tab of this browser. */

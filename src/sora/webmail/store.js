@@ -29,6 +29,8 @@ export const state = {
   list: null,
   /** The conversations that are marked for an action, by the ids of the Emails that stand for them in the list. */
   selected: new Set(),
+  /** The conversation whose row has got the focus since a conversation was opened last; see views/focus.js. */
+  focusedThread: "",
   /** Whether the server is still asked which rows belong to the selection. */
   isSelecting: false,
   /** The change of many Emails that is under way. @type {import("./mail/bulk.js").Job | null} */

@@ -7,6 +7,7 @@ from typing import Any
 from tests.integration.serving import ANNA
 
 ONE = "Message-ID: <one@example.net>\r\n"
+CALENDAR = "Content-Type: text/calendar; method=REQUEST\r\n"
 END_SIGN_IN = "fetch('/webmail/session', { method: 'DELETE' }).then(() => 1)"
 
 
@@ -15,6 +16,13 @@ def make_message(subject: str, text: str = "Some text.", *, more: str = "") -> b
     type = "" if "Content-Type" in more else "Content-Type: text/plain; charset=utf-8\r\n"
     head = f"From: Bob <bob@example.net>\r\nTo: {ANNA}\r\nSubject: {subject}\r\nMIME-Version: 1.0\r\n{type}{more}"
     return f"{head}\r\n{text}\r\n".encode()
+
+
+def make_invitation(subject: str, *events: str) -> bytes:
+    """Return an invitation from Bob, with the further lines of each event."""
+    start = f"BEGIN:VEVENT\r\nUID:{subject}\r\nSUMMARY:{subject}\r\nORGANIZER:mailto:bob@example.net\r\n"
+    lines = "".join(f"{start}{event}END:VEVENT\r\n" for event in events)
+    return make_message(subject, f"BEGIN:VCALENDAR\r\nMETHOD:REQUEST\r\n{lines}END:VCALENDAR", more=CALENDAR)
 
 
 class PictureServer:

@@ -6,11 +6,10 @@ from collections.abc import Callable
 from tests.integration.serving import ANNA
 from tests.integration.webmail.folder_case import REPLY, TEAM, FolderTests
 from tests.integration.webmail.page_actions import SAVE, begin_message, write_subject
-from tests.integration.webmail.sample_mail import FRAME, HTML, ONE, make_message
+from tests.integration.webmail.sample_mail import FRAME, HTML, ONE, make_invitation, make_message
 from tests.integration.webmail.webmail_user import WebmailUser
 from tests.support.long import long_test
 
-CALENDAR = "Content-Type: text/calendar; method=REQUEST\r\n"
 SERIES = "DTSTART:20300107T090000Z\r\nRRULE:FREQ=WEEKLY\r\nATTENDEE:mailto:eva@example.net\r\n"
 CARDS = "document.querySelectorAll('.invitation')"
 
@@ -18,12 +17,6 @@ CARDS = "document.querySelectorAll('.invitation')"
 def write_date(day: int) -> str:
     """Return the lines of one date of a series, to which Anna is invited."""
     return f"RECURRENCE-ID:203001{day}T090000Z\r\nDTSTART:203001{day}T100000Z\r\nATTENDEE:mailto:{ANNA}\r\n"
-
-
-def make_invitation(subject: str, *events: str) -> bytes:
-    start = f"BEGIN:VEVENT\r\nUID:{subject}\r\nSUMMARY:{subject}\r\nORGANIZER:mailto:bob@example.net\r\n"
-    lines = "".join(f"{start}{event}END:VEVENT\r\n" for event in events)
-    return make_message(subject, f"BEGIN:VCALENDAR\r\nMETHOD:REQUEST\r\n{lines}END:VCALENDAR", more=CALENDAR)
 
 
 @long_test
@@ -105,6 +98,41 @@ class AnswerTests(FolderTests):
             self.wait_for_count("Sales", 1, address=TEAM)
             self.wait_for_count("Sales", 0, "ANSWERED", address=TEAM)
             self.assertEqual([one["undoStatus"] for one in user.call("EmailSubmission/get")["list"]], ["canceled"])
+
+        await self.visit_team(visit)
+
+    async def test_team_has_its_copy_although_the_page_never_hears_that_the_relay_accepts(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            self.begin_answer(user)
+            user.hold_answer("HOLDFOR")
+            user.click("Send")
+            self.wait_for_count("Sales", 1, "ANSWERED", address=TEAM)
+            self.wait_for_count("Sales", 1, f"FROM {TEAM} SEEN UNDRAFT UNKEYWORD $undelivered", address=TEAM)
+            user.release_answer()
+            user.wait_for_text("The team has a copy")
+
+        await self.visit_team(visit)
+
+    def answer_with_reply(self, user: WebmailUser, reply: str) -> None:
+        """Send an answer, and wait until the server has recorded the relay's reply to its recipient."""
+        self.patch(self.sink, "answer_recipient", lambda _: reply)
+        self.begin_answer(user)
+        user.click("Send")
+        self.wait_until(lambda: reply in json.dumps(user.call("EmailSubmission/get")), "the relay was not asked")
+
+    async def test_team_sees_that_the_relay_has_refused_an_answer(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            self.answer_with_reply(user, "550 5.1.1 unknown")
+            user.wait("document.querySelector('.row')?.innerText.includes('Not delivered')")
+            user.wait_for_text("This message was not delivered to at least one of its recipients.")
+            self.wait_for_count("Sales", 0, "ANSWERED", address=TEAM)
+
+        await self.visit_team(visit)
+
+    async def test_answer_that_the_relay_delays_is_neither_failed_nor_marks_the_question(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            self.answer_with_reply(user, "451 4.3.0 later")
+            self.wait_for_count("Sales", 2, "UNANSWERED UNKEYWORD $undelivered", address=TEAM)
 
         await self.visit_team(visit)
 

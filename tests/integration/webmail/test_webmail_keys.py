@@ -84,7 +84,8 @@ class KeyTests(FolderTests):
             user.browser.ask("Network.enable")
             speeds = {"downloadThroughput": -1, "uploadThroughput": -1}
             user.browser.ask("Network.emulateNetworkConditions", offline=False, latency=DELAY_MILLISECONDS, **speeds)
-            for name, keys, opens_field in shortcuts:
+            # The inbox has no spam.
+            for name, keys, opens_field in (one for one in shortcuts if one[0] != "not-junk"):
                 user.browser.run(RESET)
                 user.wait("!store.state.route.thread && !document.querySelector('.reader .subject')")
                 user.open_message(subjects[-1])
@@ -224,7 +225,7 @@ class KeyTests(FolderTests):
             user.browser.run("document.querySelector('.row a').focus()")
             press_keys(user, "ArrowDown", "ArrowDown", "x")
             self.assertEqual(user.browser.run(selected), ["Third"])
-            press_keys(user, *"jx")
+            press_keys(user, *"kx")
             self.assertEqual(user.browser.run(selected), ["Third", "Second"])
 
         await self.visit(visit)

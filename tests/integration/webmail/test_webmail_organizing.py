@@ -17,7 +17,8 @@ COUNT_REQUESTS = """new MutationObserver(() => {
 }).observe(document, { childList: true, subtree: true })"""
 ASKING = "Disposition-Notification-To: bob@example.net\r\n"
 MATCHES = """%s.then(({ matchesRule }) => %s.map(([part, test, value]) => matchesRule(
-  { from: [{ name: "Bob Müller", email: "bob@example.net" }], to: null, cc: [{ email: "a@b" }], size: 2048 },
+  { from: [{ name: "Bob Müller", email: "bob@example.net" }], size: 2048,
+    "header:To:asAddresses:all": [], "header:Cc:asAddresses:all": [[{ email: "a@b" }], [{ email: "c@d" }]] },
   { conditions: [{ part, test, value }], needsAll: true })))"""
 CONDITIONS = {
     ("from", "contains", "MÜL"): True,
@@ -289,12 +290,11 @@ class OrganizingTests(FolderTests):
         await self.visit(visit)
 
     @long_test
-    async def test_team_copy_reaches_no_colleague_and_undo_removes_no_other_message(self) -> None:
+    async def test_team_copy_reaches_no_colleague(self) -> None:
         def run(user: WebmailUser, code: str) -> object:
             modules = ", ".join(map(write_import, ("writing/team-copies.js", "jmap/connection.js")))
             return user.browser.run(f"""Promise.all([{modules}]).then(async ([copies, jmap]) => {{
               const first = async (accountId) => (await jmap.call(["Email/query", {{ accountId }}]))[0].ids[0];
-              const own = await first(jmap.accountId());
               const shared = (name) => first(jmap.listAccounts().find((one) => one.name === name).id);
               return {code}; }})""")
 
@@ -308,12 +308,11 @@ class OrganizingTests(FolderTests):
                 client.setacl("Sales", ANNA, "lrswite")
             user.sign_in()
             self.open_folder(user, "Sales")
-            copy = f"copies.copyToTeam(own, {{ email: 'hr@example.org' }}, {{ originId: await shared('{TEAM}') }})"
-            self.assertEqual(run(user, copy), "")
-            for message_id in ("1@example.net", "21@example.net"):
-                cancelled = f"{{ id: own, from: [{{ email: '{TEAM}' }}], messageId: ['{message_id}'] }}"
-                self.assertIs(run(user, f"copies.removeTeamCopies({cancelled})"), True)
-            self.wait_for_count("Sales", 1, address=TEAM)
+            answered = f"{{ originId: await shared('{TEAM}') }}"
+            for sender, name in (("hr@example.org", None), (TEAM, "Sales")):
+                self.assertEqual(
+                    run(user, f"(await copies.findTeamMailbox({{ email: '{sender}' }}, {answered}))?.name"), name
+                )
 
         await self.create_team()
         await self.visit(visit)

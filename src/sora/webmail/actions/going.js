@@ -1,16 +1,27 @@
 // Actions that lead somewhere.
 
 import { holdKeysFor } from "../early-keys.js";
-import { findOpenRow } from "../mail/conversations.js";
+import { findCurrentThread, findThreadRow } from "../mail/conversations.js";
 import { findRole } from "../mail/mailboxes.js";
-import { go } from "../routes.js";
+import { go, onRoute } from "../routes.js";
 import { afterDrawing, state } from "../store.js";
+
+/** The search in which a conversation was opened last. */
+let enteredQuery = "";
+
+onRoute(({ thread, query }) => {
+  if (thread || query !== enteredQuery) enteredQuery = thread ? query : "";
+});
 
 /** Open the conversation that is some places further down in the list. */
 function step(places) {
-  const { list } = state;
-  const at = list.rows.indexOf(findOpenRow());
-  const email = state.emails.get(list.rows[at < 0 ? 0 : at + places]);
+  const { list, route } = state;
+  const at = list.rows.indexOf(findThreadRow(findCurrentThread()));
+  // A search gives its first row the focus, which the user has not read yet.
+  const isAtStart = at < 0 || (at === 0 && route.page === "search" && route.query !== enteredQuery);
+  const place = isAtStart ? 0 : at + places;
+  // At the end of the list, the focused row opens.
+  const email = state.emails.get(list.rows[place] ?? (route.thread ? "" : list.rows[at]));
   if (email) go({ thread: email.threadId }, { replaces: Boolean(state.route.thread) });
 }
 

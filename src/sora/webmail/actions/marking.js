@@ -2,7 +2,7 @@
 
 import { holdKeysFor } from "../early-keys.js";
 import { reportFailure } from "../mail/changes.js";
-import { chosenThreads, emailsHere, isSelectionLoaded, mayChangeChosen } from "../mail/conversations.js";
+import { chosenThreads, isSelectionLoaded, listEmailsHere, mayChangeChosen } from "../mail/conversations.js";
 import { listThread } from "../mail/emails.js";
 import { waitForLabels } from "../mail/labels.js";
 import { marking } from "../mail/operations.js";
@@ -11,27 +11,23 @@ import { loadModule } from "../modules.js";
 import { announce } from "../notices.js";
 import { state } from "../store.js";
 import { t } from "../texts/texts.js";
-import { performOnMany, takeChoice } from "./performing.js";
+import { listMeant, performOnMany, takeChoice } from "./performing.js";
 
 /** Set or take away a keyword of all Emails that do not have it so yet. */
 export function markEmails(emails, keyword, isSet) {
   reportFailure(marking(keyword, isSet)(emails, []));
 }
 
-/**
- * Mark the chosen conversations. One Email is enough to make a conversation unread or starred; the opposite needs all.
- * @param {import("../jmap/types.js").Email | undefined} email
- */
+/** Mark the chosen conversations. @param {import("../jmap/types.js").Email | undefined} email */
 function markChosen(email, keyword, isSet) {
-  const needsAll = isSet === (keyword === "$seen");
+  const purpose = keyword === "$seen" ? (isSet ? "mark" : "unread") : isSet ? "star" : "mark";
   const choice = takeChoice(email);
   if (choice.rows) {
     const describe = (count) => t(choice.areMessages ? "many.marked-messages" : "many.marked", { count });
-    performOnMany(choice, marking(keyword, isSet), { describe, scope: needsAll ? "thread" : "row" });
+    performOnMany(choice, marking(keyword, isSet), { describe, purpose });
     return;
   }
-  const findLast = (id) => (keyword === "$seen" ? emailsHere([id]) : listThread(id)).slice(-1);
-  markEmails(choice.threadIds.flatMap(needsAll ? listThread : findLast), keyword, isSet);
+  markEmails(listMeant(choice, purpose), keyword, isSet);
   if (keyword === "$seen") announce(t(isSet ? "reader.marked-read" : "reader.marked-unread"));
   else announce(t(isSet ? "list.starred" : "reader.unstarred"));
 }
@@ -46,12 +42,12 @@ async function labelChosen(email) {
     for (const [keyword, isSet] of changes) await marking(keyword, isSet)(emails, undoSteps);
   };
   const describe = (count) => t(choice.areMessages ? "many.marked-messages" : "many.marked", { count });
-  if (!choice.rows) await operation(conversations.flat(), []);
-  else if (changes.size) await performOnMany(choice, operation, { describe, scope: "thread" });
+  if (!choice.rows) await operation(listMeant(choice, "mark"), []);
+  else if (changes.size) await performOnMany(choice, operation, { describe, purpose: "mark" });
 }
 
 const hasStar = (email) => chosenThreads(email).flatMap(listThread).some((one) => one.keywords.$flagged);
-const isRead = (threadId) => emailsHere([threadId]).every((email) => email.keywords.$seen);
+const isRead = (threadId) => listEmailsHere(threadId).every((email) => email.keywords.$seen);
 
 function mayMarkSeen(email, isSeen) {
   const isUnknown = !email && !isSelectionLoaded();

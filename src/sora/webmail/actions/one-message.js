@@ -1,6 +1,6 @@
 // What the menu of a message does to this message alone, and not to its conversation.
 
-import { emailsHere, listedMailbox } from "../mail/conversations.js";
+import { listEmailsHere, listedMailbox } from "../mail/conversations.js";
 import { hasRight } from "../mail/mailboxes.js";
 import { state } from "../store.js";
 import { t } from "../texts/texts.js";
@@ -16,7 +16,7 @@ function findSource(email) {
 /** @returns {import("./performing.js").Choice} */
 export function chooseMessage(email) {
   const source = findSource(email);
-  const isLast = source === listedMailbox() && emailsHere([email.threadId]).every((one) => one.id === email.id);
+  const isLast = source === listedMailbox() && listEmailsHere(email.threadId).every((one) => one.id === email.id);
   return { source, count: 1, areMessages: true, emails: [email], threadIds: isLast ? [email.threadId] : [] };
 }
 

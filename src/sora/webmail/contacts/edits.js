@@ -1,11 +1,72 @@
 // Applies the edits of a form to a contact that another device may have changed since the form was opened.
 
-import { addEntry } from "./cards.js";
+import { addEntry, readName, readPart } from "./cards.js";
 
 /** @typedef {Record<string, any>} Members A card, or an object within one. */
 /** @typedef {{kind: string, value: string}} Component A part of a name or of a postal address. */
 
 const isSame = (/** @type {unknown} */ one, /** @type {unknown} */ other) => JSON.stringify(one) === JSON.stringify(other);
+
+/** Scripts in which no space separates the parts of a name. */
+const UNSPACED = /[\p{sc=Han}\p{sc=Hiragana}\p{sc=Katakana}\p{sc=Hangul}\p{sc=Thai}]/u;
+
+/** Return a display name in which some parts are replaced. @param {string} full @param {string[][]} changes old and new */
+function replaceParts(full, changes) {
+  // Placeholders keep a new part from being taken for another old one.
+  const marked = changes.reduce((text, [old], at) => {
+    const word = old.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
+    const pattern = UNSPACED.test(old) ? word : `(?<![\\p{L}\\p{M}])${word}(?![\\p{L}\\p{M}])`;
+    return old ? text.replace(new RegExp(pattern, "u"), String.fromCharCode(0xe000 + at)) : text;
+  }, full);
+  const replaced = changes.reduce((text, [, part], at) => text.replace(String.fromCharCode(0xe000 + at), () => part), marked);
+  return replaced.replace(/ {2,}/g, " ").replace(/^[\s,]+|[\s,]+$/g, "");
+}
+
+/**
+ * Return a name with other parts. Its display name keeps its order, and all that it says beside these parts.
+ * @param {Members | undefined} name
+ * @param {Record<string, string>} parts by their kinds, such as "given"
+ */
+export function changeNameParts(name, parts) {
+  const { full, components, ...rest } = name ?? {};
+  // The form shows a name without parts as the first name.
+  /** @type {Component[]} */
+  const stored = components ?? (full ? [{ kind: "given", value: full }] : []);
+  const changes = Object.entries(parts).filter(([kind, value]) => value !== readPart({ components: stored }, kind));
+  if (!changes.length) return name;
+  let changed = stored;
+  for (const [kind, value] of changes) {
+    const others = changed.filter((one) => one.kind !== kind);
+    delete rest.sortAs;
+    if (value && others.length === changed.length - 1) {
+      changed = changed.map((one) => (one.kind === kind ? { kind, value } : one));
+    } else {
+      // A new part has no place in an order that another program has given.
+      changed = [...others.filter((one) => one.kind !== "separator"), ...(value ? [{ kind, value }] : [])];
+      for (const member of ["isOrdered", "defaultSeparator"]) delete rest[member];
+    }
+  }
+  const saysMore = full && full !== readName({ name: { components: stored } });
+  const display = saysMore && replaceParts(full, changes.map(([kind, value]) => [readPart(name, kind), value]));
+  return { ...rest, ...(display && { full: display }), components: changed };
+}
+
+/**
+ * Return a stored card without the change that has turned `before` into `after`. Later changes stay.
+ * @param {any} stored
+ * @param {any} before
+ * @param {any} after
+ * @returns {any}
+ */
+export function revertChange(stored, before, after, depth = 0) {
+  if (isSame(stored, after)) return before;
+  // An entry that the change has added, and that somebody has edited since, stays whole.
+  const versions = [stored, depth < 2 ? (before ?? {}) : before, after];
+  if (isSame(before, after) || !versions.every((one) => one?.constructor === Object)) return stored;
+  const names = Object.keys({ ...stored, ...before });
+  const members = names.map((name) => [name, revertChange(stored[name], before?.[name], after[name], depth + 1)]);
+  return Object.fromEntries(members.filter(([, value]) => value !== undefined));
+}
 
 /** Return stored components in which those of each edited kind are replaced. @param {Component[][]} versions */
 function applyComponents(...versions) {

@@ -1,13 +1,7 @@
 // Answers an invitation, or the proposal of another time, by mail (RFC 5546 3.2, RFC 6047).
 
 import { changeEmails } from "../mail/changes.js";
-import {
-  findRecipientIdentity,
-  isPersonalAddress,
-  listIdentities,
-  listIdentitiesFor,
-  makeOwnAddressTest,
-} from "../mail/identities.js";
+import { findIdentityFor, isPersonalAddress, listIdentities, makeOwnAddressTest } from "../mail/identities.js";
 import { hasRight, isOfOthers, ownerName } from "../mail/mailboxes.js";
 import { provideTeamSenders } from "../mail/team-senders.js";
 import { t } from "../texts/texts.js";
@@ -113,9 +107,9 @@ export function findAnswer(email, position) {
 function prepareReply(email, event, zones, answer) {
   // The organizer knows the user by the invited address. Somebody who was invited through a list is not named.
   const own = event.attendees.filter(makeOwnAddressTest(email));
-  const addressed = findRecipientIdentity(email).email.toLowerCase();
+  const addressed = findIdentityFor(email).email.toLowerCase();
   const invited = own.find((one) => one.email.toLowerCase() === addressed) ?? own[0];
-  const identity = findRecipientIdentity(invited ? { to: [invited] } : email, listIdentitiesFor(email));
+  const identity = findIdentityFor(email, invited);
   const from = { name: identity.name || null, email: invited?.email ?? identity.email };
   const to = [{ name: event.organizer.name, email: event.organizer.email }];
   return { identity, from, to, method: "REPLY", calendar: writeReply(event, zones, from, answer) };
@@ -123,7 +117,7 @@ function prepareReply(email, event, zones, answer) {
 
 /** Return the same for a proposal: the event with its new time for all attendees, or the refusal for the proposer. */
 function prepareDecision(email, event, zones, answer) {
-  const identity = findRecipientIdentity({ to: [event.organizer] }, listIdentitiesFor(email));
+  const identity = findIdentityFor(email, event.organizer);
   const isAccepted = answer === "accepted";
   const [method, to] = isAccepted ? ["REQUEST", listGuests(event, email)] : ["DECLINECOUNTER", email.from];
   const attendees = to.map((one) => writeAttendee(one, "RSVP=TRUE"));

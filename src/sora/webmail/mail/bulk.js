@@ -44,13 +44,15 @@ export async function confirmEmails(ids, filter, source, target) {
   return ids.map((id) => ({ id, keywords: {}, mailboxIds: { [source.id]: true, ...(copied.has(id) && { [target.id]: true }) } }));
 }
 
-/** Return all Emails of the conversations for which some Emails stand. */
+/** Return the conversations for which some Emails stand, each as a list of its Emails, oldest first. */
 export async function readConversations(ids) {
   const [, threads] = await call(
     ["Email/get", { ids, properties: ["threadId"] }],
     ["Thread/get", { "#ids": from(0, "/list/*/threadId") }],
   );
-  return readEmails([...new Set(threads.list.flatMap((thread) => thread.emailIds))]);
+  const conversations = [...new Map(threads.list.map(({ id, emailIds }) => [id, emailIds])).values()];
+  const emails = new Map((await readEmails(conversations.flat())).map((email) => [email.id, email]));
+  return conversations.map((emailIds) => emailIds.flatMap((id) => emails.get(id) ?? []));
 }
 
 function askBeforeLeaving(event) {

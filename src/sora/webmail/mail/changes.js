@@ -171,9 +171,15 @@ export function destroyEmails(ids) {
   return reportFailure(destroying.then(([answer]) => throwRefusal(Object.values(answer.notDestroyed ?? {}))));
 }
 
-/** Return what to tell the user of an error. */
+/** The texts for refusals of a property, by its name. */
+const PROPERTY_REFUSALS = { name: "refusal.name", toDate: "error.period" };
+
+/** Return what to tell the user of an error. In English, the server's own words say more than a text `refusal.TYPE`. */
 export function describeFailure(error) {
   if (!(error instanceof MethodError)) return t("error.unreachable");
-  const key = `error.${error.type}`;
-  return t(key) === key ? t("error.other", { reason: error.message }) : t(key);
+  const type = error.type.replace("MailFrom", "From");
+  const keys = [`error.${type}`, `refusal.${type}`, ...error.wrong.map((name) => PROPERTY_REFUSALS[name])];
+  const key = keys.find((one) => typeof one === "string" && t(one) !== one);
+  const usesReason = !key || (key.startsWith("refusal.") && document.documentElement.lang === "en");
+  return usesReason ? t("error.other", { reason: error.message }) : t(key, { addresses: error.wrong.join(", ") });
 }

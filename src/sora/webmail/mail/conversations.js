@@ -3,8 +3,9 @@
 import { state } from "../store.js";
 import { t } from "../texts/texts.js";
 import { isDraft, listThread, listWholeThread } from "./emails.js";
-import { isPersonalAddress, makeOwnAddressTest } from "./identities.js";
+import { isPersonalAddress, makeOwnAddressTest, showAddress } from "./identities.js";
 import { openMailbox } from "./mailboxes.js";
+import { selectMeant } from "./meant-emails.js";
 import { mainConditions } from "./search.js";
 
 const LOADED_MAX = 200; // selected conversations that are changed at once, and not part by part
@@ -24,23 +25,32 @@ export function isSelectionLoaded() {
 
 /** Whether an action has something to work on, and the user has the right that it needs, such as "maySetSeen". */
 export function mayChangeChosen(right, email) {
-  const hasChosen = email || (!state.isSelecting && (state.selected.size || state.route.thread));
+  const hasChosen = email || (!state.isSelecting && (state.selected.size || findCurrentThread()));
   return Boolean(hasChosen) && listedMailbox()?.myRights[right] !== false;
 }
 
-/** Return the id of the Email that stands for the open conversation in the list; undefined: it is not there. */
-export function findOpenRow() {
-  return state.list?.rows.find((id) => id && state.emails.get(id)?.threadId === state.route.thread);
+/** Return the id of the Email that stands for a conversation in the list; undefined: it is not there. */
+export function findThreadRow(threadId) {
+  return threadId ? state.list?.rows.find((id) => id && state.emails.get(id)?.threadId === threadId) : undefined;
+}
+
+export const findOpenRow = () => findThreadRow(state.route.thread);
+
+/** Return the conversation that keys act on if no row is ticked: that of the focused row, else the open one. */
+export function findCurrentThread() {
+  // A click into the frame of a message causes no event in the page.
+  const isInList = findThreadRow(state.focusedThread) && !document.activeElement?.closest(".reader");
+  return isInList ? state.focusedThread : state.route.thread;
 }
 
 /**
  * Return the ids of the conversations that an action is for: that of an Email at whose button the user has clicked, else
- * the marked ones, else the open one. The list is incomplete unless `isSelectionLoaded`.
+ * the ticked ones, else the current one. The list is incomplete unless `isSelectionLoaded`.
  * @param {import("../jmap/types.js").Email} [email]
  */
 export function chosenThreads(email) {
   if (email) return [email.threadId];
-  if (!state.selected.size) return state.route.thread ? [state.route.thread] : [];
+  if (!state.selected.size) return [findCurrentThread()].filter(Boolean);
   const threadIds = new Set();
   for (const id of state.selected) {
     if (threadIds.size >= LOADED_MAX || !state.emails.has(id)) break;
@@ -49,22 +59,15 @@ export function chosenThreads(email) {
   return [...threadIds];
 }
 
-/**
- * Whether an action on a conversation is for one of its Emails: if that is in the list's mailbox. In a search of all
- * mailboxes it is for the Emails that were `found`, and for the other received ones.
- * @param {Set<string>} found
- */
-export function isHere(email, mailbox, found) {
-  if (mailbox) return Boolean(email.mailboxIds[mailbox.id]);
-  const isAway = (id) => ["drafts", "sent", "trash", "junk"].includes(state.mailboxes.get(id)?.role);
-  return found.has(email.id) || !Object.keys(email.mailboxIds).every(isAway);
+/** Return the open list as `selectMeant` needs it. Its rows name only one match of each conversation. */
+export function describeListPlace() {
+  const source = listedMailbox();
+  return { source, found: new Set(source ? [] : state.list?.rows) };
 }
 
-/** Return the Emails of conversations that an action is for. */
-export function emailsHere(threadIds) {
-  const mailbox = listedMailbox();
-  const found = new Set(mailbox ? [] : state.list?.rows);
-  return threadIds.flatMap(listThread).filter((email) => isHere(email, mailbox, found));
+/** Return the Emails of a conversation that the open list has, and that "Delete" would take. */
+export function listEmailsHere(threadId) {
+  return selectMeant("delete", listWholeThread(threadId), describeListPlace());
 }
 
 /** Whether two Emails have the same subject, apart from "Re:" and the like. */
@@ -125,7 +128,7 @@ function listPeople(emails, email) {
 
 /** Return the names of people in one line. `me` stands for the user. */
 export function joinNames(people, me = t("list.me")) {
-  const names = people.map((one) => (isPersonalAddress(one) ? me : one.name || one.email));
+  const names = people.map((one) => (isPersonalAddress(one) ? me : one.name || showAddress(one.email)));
   // A name such as "Doe, Jane" must not read as two people.
   return names.join(names.some((name) => name.includes(",")) ? "; " : ", ");
 }

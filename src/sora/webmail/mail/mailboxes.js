@@ -1,5 +1,6 @@
 // The user's mailboxes and those that others share: their order, names, roles and rights.
 
+import { decodeDomain } from "../content/domain-spellings.js";
 import { t } from "../texts/texts.js";
 import { changed, findStates, state } from "../store.js";
 import { accountId, accountOf, callEach, capability, changeObjects, listAccounts, MethodError } from "../jmap/connection.js";
@@ -67,7 +68,8 @@ export function mailboxPath(mailbox) {
 
 /** Return the name of a mailbox with those above it, in the user's language. */
 export function mailboxLabel(mailbox) {
-  return listLevels(mailbox, mailboxName).join(" / ");
+  const [first, ...others] = listLevels(mailbox, mailboxName);
+  return [isOfOthers(mailbox) ? decodeDomain(first) : first, ...others].join(" / ");
 }
 
 function rank(mailbox) {

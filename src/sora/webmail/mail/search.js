@@ -1,5 +1,6 @@
 // What is searched: words, and filters such as `from:bob`, as they stand in the search field.
 
+import { listDomainSpellings } from "../content/domain-spellings.js";
 import { state } from "../store.js";
 import { isPersonalAddress, listIdentities } from "./identities.js";
 import { findKeyword, isKnownKeyword } from "./labels.js";
@@ -25,6 +26,8 @@ const FILTERS = ["from", "to", "subject", "in", "since", "until", "has", "is"];
 /** The filters that can be there several times. */
 const REPEATED = ["has", "is"];
 const PEOPLE = ["from", "to", "cc", "bcc"];
+/** The filters whose value can have a domain. */
+const WITH_DOMAINS = ["", ...PEOPLE, "list", "deliveredto", "body"];
 const EVERYWHERE = ["anywhere", "all"];
 const NOTHING = { hasKeyword: "$seen", notKeyword: "$seen" };
 const WORDS_MAX = 40; // of a pasted text that are searched; the server takes 50
@@ -190,11 +193,18 @@ function opensGroup({ name, value, isPhrase, isExcluded }, hasAlternatives) {
   return !isPhrase && (READERS.has(inner) || (staysOpen && Boolean(name || isExcluded || hasAlternatives)));
 }
 
+/** Return what the reader of its filter makes of a term. A domain is looked for in both its spellings. */
+function readSpellings(term) {
+  const values = WITH_DOMAINS.includes(term.name) ? listDomainSpellings(term.value) : [term.value];
+  const conditions = values.map((value) => READERS.get(term.name)?.({ ...term, value }) ?? "unknown");
+  return conditions.length > 1 ? { operator: "OR", conditions } : conditions[0];
+}
+
 /** Return the condition for a term, or the name of its problem. `isAlone`: it has no alternatives. */
 function readTerm(term, isAlone, hasAlternatives) {
   const { name, isExcluded } = term;
   if (name === "operator" || isBlank(term)) return "incomplete";
-  const condition = opensGroup(term, hasAlternatives) ? "unknown" : (READERS.get(name)?.(term) ?? "unknown");
+  const condition = opensGroup(term, hasAlternatives) ? "unknown" : readSpellings(term);
   if (typeof condition === "string") return term.isInSentence ? { text: `${name} ${term.value}` } : condition;
   if (condition.inMailbox && isOfOthers({ id: condition.inMailbox }) && (isExcluded || !isAlone)) return "shared-alone";
   return isExcluded ? { operator: "NOT", conditions: [condition] } : condition;

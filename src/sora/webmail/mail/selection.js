@@ -2,7 +2,7 @@
 
 import { changed, drawNow, state } from "../store.js";
 import { reportFailure } from "./changes.js";
-import { findOpenRow } from "./conversations.js";
+import { findCurrentThread, findOpenRow, findThreadRow } from "./conversations.js";
 import { countRows, findRowIds } from "./lists.js";
 
 /** The row at which a range begins. */
@@ -17,11 +17,11 @@ export function toggleSelected(id) {
   changed();
 }
 
-/** Return the id of the row that has the focus, else that of the open conversation. */
+/** Return the id of the row that has the focus, else that of the current conversation. */
 export function findCurrentRow() {
   // The focus follows the open conversation when the page is drawn.
   drawNow();
-  return document.activeElement?.closest(".row")?.dataset.id ?? findOpenRow();
+  return document.activeElement?.closest(".row")?.dataset.id ?? findThreadRow(findCurrentThread());
 }
 
 export function selectNothing() {

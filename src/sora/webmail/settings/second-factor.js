@@ -3,7 +3,7 @@
 import { html, nothing, repeat } from "../templates.js";
 import { askForSignIn, requests } from "../session.js";
 import { describeStepFailure, factorForm, recoveryCodes } from "../sign-in/factor-forms.js";
-import { changed } from "../store.js";
+import { changed, state } from "../store.js";
 import { t } from "../texts/texts.js";
 import { askToConfirm } from "../views/confirm.js";
 import { actOnce } from "../views/gestures.js";
@@ -12,9 +12,11 @@ import { actOnce } from "../views/gestures.js";
 let listed = null;
 /** What the server has offered for a new factor. */
 let offer = null;
-/** New recovery codes: the server shows them only once. */
+/** New recovery codes: the server shows them only once, so they stay until the user has saved them. */
 let codes = [];
 let failure = "";
+
+addEventListener("beforeunload", (event) => codes.length && state.access !== "leaving" && event.preventDefault());
 
 /** Run a request, and read the list again. The server demands a recent sign-in for changes. */
 async function run(request) {
@@ -36,10 +38,9 @@ async function run(request) {
   changed();
 }
 
-/** Read the factors, and forget secrets that were shown. */
+/** Read the factors, and forget the offer of a new one. */
 export function openFactors() {
   offer = null;
-  codes = [];
   return run(() => {});
 }
 
@@ -47,9 +48,21 @@ function offerFactor() {
   return run(async () => (offer = await requests.offerFactor(null)));
 }
 
+/** Return new recovery codes if a first factor was added although its answer, with its codes, was lost. */
+async function replaceLostCodes(error) {
+  if (error.code !== "Unreachable" || listed.factors.length || !(await requests.send("list-factors")).factors.length) throw error;
+  return requests.send("renew-codes");
+}
+
+function forgetCodes() {
+  codes = [];
+  changed();
+}
+
 function add(request) {
   return run(async () => {
-    codes = (await request()).recoveryCodes;
+    const { recoveryCodes: made } = await request().catch(replaceLostCodes);
+    if (made.length) codes = made;
     offer = null;
   });
 }
@@ -60,8 +73,8 @@ function nameFactor({ kind, name }) {
 
 async function remove(factor) {
   if (!(await askToConfirm(t("factor.confirm-remove", { name: nameFactor(factor) }), t("factor.remove")))) return;
-  codes = [];
   await run(() => requests.send("remove-factor", null, { id: factor.id }));
+  if (!listed.factors.length) forgetCodes();
 }
 
 async function renewCodes() {
@@ -101,7 +114,10 @@ export function secondFactors(describeUse) {
       ? html`<ul class="things">${repeat(listed.factors, (one) => one.id, row)}</ul>
           <p class="about">${t("factor.codes-left", { number: listed.recoveryCodes })}</p>`
       : nothing}
-    ${codes.length ? recoveryCodes(codes) : nothing}
+    ${codes.length
+      ? html`${recoveryCodes(codes)}
+          <div class="buttons"><button type="button" class="primary" @click=${forgetCodes}>${t("factor.saved")}</button></div>`
+      : nothing}
     ${listed ? buttons() : nothing}
     ${failure ? html`<p class="complaint" role="alert">${failure}</p>` : nothing}
   </section>`;

@@ -1,7 +1,9 @@
 // Keeps the focus on the page: the element that has it may vanish when the page is drawn anew.
 
 import { isTyping } from "../actions/keys.js";
-import { afterDrawing } from "../store.js";
+import { findThreadRow } from "../mail/conversations.js";
+import { onRoute } from "../routes.js";
+import { afterDrawing, state } from "../store.js";
 
 const REMEMBERED = 20;
 /** Where somebody goes on who has been nowhere else: the text of a page. */
@@ -16,7 +18,23 @@ document.addEventListener("focusin", (event) => {
   if (before >= 0) past.splice(before, 1);
   past.push(element);
   if (past.length > REMEMBERED) past.shift();
+  noteFocusedRow(element);
 });
+
+/** Let keys act on a row that gets the focus, until the focus goes to another control of the page. */
+function noteFocusedRow(element) {
+  if (element.matches(".row > :is(a, input)")) {
+    state.focusedThread = state.emails.get(element.parentElement.dataset.id)?.threadId ?? "";
+  } else if (!element.matches(".rows, dialog, dialog *, .early-keys *")) state.focusedThread = "";
+}
+
+onRoute((route, before) => {
+  const isSameList = ["page", "mailbox", "query"].every((name) => route[name] === before[name]);
+  if (!isSameList || (route.thread && route.thread !== before.thread)) state.focusedThread = "";
+  else if (!route.thread) state.focusedThread ||= before.thread;
+});
+
+const findRowLink = (threadId) => document.querySelector(`.row[data-id="${findThreadRow(threadId)}"] > a`);
 
 function isThere(element) {
   return element.isConnected && element.checkVisibility({ visibilityProperty: true }) && !element.closest("[inert]");
@@ -28,12 +46,17 @@ function findNext(last) {
   const open = document.querySelector("dialog[open]");
   if (open) return past.findLast((one) => open.contains(one) && isThere(one));
   const opener = last.closest("dialog") && past.findLast((one) => !one.closest("dialog"));
+  const isRowGone = state.focusedThread && !findThreadRow(state.focusedThread);
+  // A row that was clicked long ago must not take the keys from the open conversation.
+  const isOutdated = (one) => state.route.thread && one.closest(".row:not(.open)");
   const places = [
+    findRowLink(state.focusedThread),
+    ...(isRowGone && last.closest(".row") ? [document.querySelector(".row a[tabindex='0']")] : []),
     // From a row or a closed conversation, the user goes on in the list.
     ...(last.closest(".row") ? [document.querySelector(".row.open a"), document.querySelector(".rows")] : []),
     ...(last.closest(".reader") ? [document.querySelector(".app:not(.reading) .row a[tabindex='0']")] : []),
     // A key that is meant for the page is not to become text in a field that was left long ago.
-    ...past.filter((one) => one === opener || !isTyping(one)).reverse(),
+    ...past.filter((one) => one === opener || !(isTyping(one) || isOutdated(one))).reverse(),
     ...document.querySelectorAll(BEGINNINGS),
   ];
   return places.find((one) => one && isThere(one));

@@ -1,5 +1,6 @@
 // The folders in the menu: the user's own ones and those that others share, as trees that fold.
 
+import { decodeDomain } from "../content/domain-spellings.js";
 import { accountId, accountOf, listAccounts } from "../jmap/connection.js";
 import { holdKeysFor } from "../early-keys.js";
 import { html, nothing, repeat } from "../templates.js";
@@ -95,7 +96,8 @@ function folderLine({ mailbox, depth, hasChildren, isFolded, count }) {
 
 const drawLines = (tree, total = tree.length) => repeat(foldTree(tree, total), ({ mailbox }) => mailbox.id, folderLine);
 
-function sharedAccount({ id, name }) {
+function sharedAccount({ id, name: address }) {
+  const name = decodeDomain(address);
   const tree = listMailboxTree(id);
   const isFolded = choices[id] ?? false;
   const unread = tree.reduce((sum, { mailbox }) => sum + (mailbox.role === "drafts" ? 0 : countOf(mailbox)), 0);

@@ -1,5 +1,6 @@
 // What stands above the rows of a list: its name, what can be done to all or to the selected rows, and the progress of that.
 
+import { decodeDomain } from "../content/domain-spellings.js";
 import { destroyChoice } from "../actions/moving.js";
 import { performOnMany } from "../actions/performing.js";
 import { call } from "../jmap/connection.js";
@@ -93,7 +94,8 @@ function titleBar(mailbox) {
   return html`<div class="bar">
     ${menuOpener()}
     <h1 class="title">
-      <bdi>${title}</bdi> ${mailbox && isOfOthers(mailbox) ? html`<span class="owner">${ownerName(mailbox)}</span>` : nothing}
+      <bdi>${title}</bdi>
+      ${mailbox && isOfOthers(mailbox) ? html`<span class="owner">${decodeDomain(ownerName(mailbox))}</span>` : nothing}
     </h1>
     ${viewMenu()}${listMenu(mailbox)}
     ${mailbox ? html`<input id="message-files" type="file" multiple hidden @change=${importFiles}>` : nothing}

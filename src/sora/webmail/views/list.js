@@ -20,7 +20,7 @@ import { icon } from "./icons.js";
 import { rowLabels } from "./labels.js";
 import { findDays, findPosition, findTop } from "./list-days.js";
 import { listHead } from "./list-head.js";
-import { scheduleMark } from "./message.js";
+import { failureMark, scheduleMark } from "./message.js";
 import { searchForm, similarSearch } from "./search.js";
 
 const BEYOND = 8; // rows that are drawn above and below those in sight
@@ -104,6 +104,8 @@ function noteFocus(event) {
 /** Select a row by a click; with the Shift key, all rows up to it. */
 function select(event, email, position) {
   if (event.currentTarget.matches("a")) event.preventDefault();
+  // After ticking with the mouse and unticking, keys still mean the open conversation.
+  if (event.detail && state.route.thread) state.focusedThread = "";
   if (event.shiftKey) selectUpTo(email.id, position);
   else toggleSelected(email.id);
 }
@@ -138,6 +140,7 @@ function row(email, position, isStop) {
   const date = shortDate(email.receivedAt, { hasHeading: sight.days.size > 0 && position >= state.list.best.length });
   const day = sight.days.get(position);
   const sendAt = told.emails.map(({ id }) => findSendTime(id)).find((time) => Date.parse(time) > Date.now() + IMMINENT);
+  const sendingMark = sendAt ? scheduleMark(sendAt) : failureMark(told.emails.findLast((one) => !one.keywords.$draft));
   return html`<li class="row ${told.isUnread ? "unread" : ""} ${isOpen ? "open" : ""} ${day ? "with-day" : ""}"
     data-id=${email.id} aria-posinset=${position + 1} aria-setsize=${state.list.total}>
     ${day ? html`<h2 class="day">${day}</h2>` : nothing}
@@ -164,7 +167,7 @@ function row(email, position, isStop) {
         ${email.hasAttachment ? mark("attachment", "list.attachment") : nothing}
         ${told.isFlagged ? mark("star", "list.starred") : nothing}
       </span>
-      <span class="preview" dir="auto">${sendAt && scheduleMark(sendAt)}${marked(found?.preview) ?? shortPreview(email)}</span>
+      <span class="preview" dir="auto">${sendingMark}${marked(found?.preview) ?? shortPreview(email)}</span>
     </a>
     <span class="quick">${QUICK.map((name) => actionButton(name, { email }))}</span>
   </li>`;

@@ -1,5 +1,6 @@
 // The mailboxes, and what else one can go to.
 
+import { decodeDomain } from "../content/domain-spellings.js";
 import { findAction } from "../actions/actions.js";
 import { html, nothing } from "../templates.js";
 import { findAbsenceState } from "../mail/absence.js";
@@ -56,7 +57,7 @@ export function menu() {
       ${icon("people")}<span class="name">${t("contacts.title")}</span>
     </a>
     <footer>
-      ${dropMenu(state.address, "user", account, { isNamed: true })}
+      ${dropMenu(decodeDomain(state.address), "user", account, { isNamed: true })}
       <a class="quiet" href=${address({ page: "settings" })} title=${t("settings.title")}
         aria-current=${state.route.page === "settings" ? "page" : nothing}>
         ${icon("settings")}<span class="spoken">${t("settings.title")}</span>

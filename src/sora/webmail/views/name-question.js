@@ -43,9 +43,10 @@ async function saveName(draft, name) {
     await changeObjects(["Identity/set", { update: Object.fromEntries(alike.map(({ id }) => [id, { name }])) }]);
     // The name is saved, even if it cannot be read again.
     await loadIdentities().catch(() => alike.forEach((one) => (one.name = name)));
+    draft.refusal = null;
     touchDraft(draft);
   } catch (error) {
-    draft.failure = describeFailure(error);
+    draft.refusal = { text: describeFailure(error) };
     changed();
   }
 }

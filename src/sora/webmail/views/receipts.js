@@ -3,7 +3,7 @@
 import { call, MethodError, offers } from "../jmap/connection.js";
 import { changeEmails, describeFailure } from "../mail/changes.js";
 import { RECEIPT_FIELD, RECEIPT_OPTIONS_FIELD } from "../mail/emails.js";
-import { findRecipientIdentity, isOwnAddress, listIdentities } from "../mail/identities.js";
+import { findIdentityFor, isOwnAddress, listIdentities } from "../mail/identities.js";
 import { isOfOthers } from "../mail/mailboxes.js";
 import { notify } from "../notices.js";
 import { changed, state } from "../store.js";
@@ -30,7 +30,7 @@ async function sendReceipt(email) {
   };
   const onSuccessUpdateEmail = { "#receipt": { [`keywords/${DECIDED}`]: true } };
   try {
-    const identityId = findRecipientIdentity(email).id;
+    const identityId = findIdentityFor(email).id;
     const [answer] = await call(["MDN/send", { identityId, send: { receipt }, onSuccessUpdateEmail }]);
     const refused = answer.notSent?.receipt;
     if (refused && refused.type !== "mdnAlreadySent") throw new MethodError(refused.type, refused.description);

@@ -5,7 +5,7 @@ import { isComposing } from "../early-keys.js";
 import { isOfOthers, listAllMailboxes, mailboxLabel, mailboxPath, openMailbox } from "../mail/mailboxes.js";
 import { mainConditions, parseSearch, readSearch, replaceWords, writeSearch } from "../mail/search.js";
 import { address, go, onRoute } from "../routes.js";
-import { changed, onChange, state } from "../store.js";
+import { changed, drawNow, onChange, state } from "../store.js";
 import { t } from "../texts/texts.js";
 import { icon } from "./icons.js";
 
@@ -15,6 +15,8 @@ const PAUSE = 250; // milliseconds without a key until the search begins
 let typed = "";
 /** The mailbox that was open before the search. */
 let origin = "";
+/** The shared mailbox in which the search began, and stays unless the field names another one. */
+let scope = "";
 let timer = 0;
 /** Whether the first result gets the focus once it is there. */
 let wantsResults = false;
@@ -27,17 +29,26 @@ onRoute((route, before) => {
   }
   if (route.page === "search") {
     if (before.page === "mail") origin = before.mailbox;
-    if (!timer && route.query !== typed.trim()) typed = route.query;
+    if (!timer && route.query !== typed.trim()) [typed, scope] = [route.query, findScope(route.query)];
   } else if (!timer) typed = "";
 });
+
+/** Return the id of the mailbox that a search names. */
+function findScope(query) {
+  return mainConditions(readSearch(query)).inMailbox ?? "";
+}
 
 /** Search what stands in the field; without anything the mailbox comes back. */
 function search() {
   clearTimeout(timer);
-  const mailbox = openMailbox();
-  // A search covers one account. The field shows that it stays in a shared folder, and the user can remove that.
-  if (mailbox && isOfOthers(mailbox) && typed.trim() && !parseSearch(typed).in) {
+  if (state.route.page === "mail") scope = openMailbox()?.id ?? "";
+  const mailbox = state.mailboxes.get(scope);
+  // A search covers one account. The field shows that it stays in a shared folder.
+  if (mailbox && isOfOthers(mailbox) && typed.trim() && !/(^|\s)in:/i.test(typed)) {
     typed = `${writeSearch({ ...parseSearch(""), in: mailboxPath(mailbox) })} ${typed}`;
+    // The next key must find that in the field.
+    changed();
+    drawNow();
   }
   const query = typed.trim();
   const isSearching = state.route.page === "search";
@@ -70,6 +81,7 @@ function filters() {
   const set = (event) => {
     const { name, value, type: kind, checked } = event.target;
     const before = parseSearch(typed);
+    if (name === "in") scope = "";
     const others = before[name].split(" ").filter((one) => one !== value);
     const next = kind === "checkbox" ? [...others, checked ? value : ""].join(" ").trim() : value;
     type(writeSearch({ ...before, [name]: next }));

@@ -147,6 +147,7 @@ function proofForm(step) {
   focused = step;
   return html`<form @submit=${submitCode}>
     <h1>${t("factor.title")}</h1>
+    ${pending.reason ? explainSignIn() : nothing}
     ${canUsePasskeys() && listPasskeys(step).length
       ? html`<button type="button" class="primary" @click=${() => prove(() => requests.proveByPasskey(step))}>
           ${t("factor.use-passkey")}
@@ -160,6 +161,8 @@ function proofForm(step) {
     ${stepEnding()}
   </form>`;
 }
+
+addEventListener("beforeunload", (event) => added && running === null && event.preventDefault());
 
 function chooseForm() {
   const { step, offer } = pending;

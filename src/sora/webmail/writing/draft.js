@@ -38,6 +38,7 @@ export const QUOTATION_START = /\n\n(?:.*\n>|-{5,} )/;
  * @property {string} messageId the same for all that is saved of one message
  * @property {boolean} isUncertain whether the server may have saved a version whose id never arrived here
  * @property {boolean} [isDiscarded] whether the user has deleted it, so that it must be neither saved nor sent
+ * @property {boolean} [isStarred] whether the saved Email has a star, which the next version keeps
  * @property {boolean} [isReminded] whether the user wants to send it without a subject or a file
  * @property {boolean} [isRepetition] whether another version was sent, and the user has not agreed to send this one, too
  * @property {number[]} unconfirmedSums the checksums of the versions that the server may have saved in that way
@@ -63,8 +64,12 @@ export const QUOTATION_START = /\n\n(?:.*\n>|-{5,} )/;
  * @property {number} savedAt when this page saved it last, in milliseconds since 1970
  * @property {string | null} sentAt the Date field while it is being scheduled; otherwise the server writes the present
  * @property {"" | "saving" | "sending"} activity
- * @property {string} failure why it could not be saved or sent
+ * @property {string} failure why it could not be saved
+ * @property {string} obstacle what the user must correct before it can leave; empty until she tries to send it
+ * @property {{text: string, cause?: string} | null} refusal why the last attempt has not sent it; see `refuseDraft`
  */
+
+const ADDRESS = /^("[^"]+"|[^\s@"<>,;]+)@[^\s@"<>,;()]+$/;
 
 let count = 0;
 
@@ -115,6 +120,8 @@ export function makeDraft(given = {}) {
     sentAt: null,
     activity: "",
     failure: "",
+    obstacle: "",
+    refusal: null,
     ...given,
   };
   renewEditor(draft);
@@ -286,9 +293,32 @@ export function describeSizeLimit() {
 }
 
 /** Return why a draft is neither sent nor closed while an upload has failed. @param {Draft} draft */
-export function describeMissingUpload(draft) {
+function describeMissingUpload(draft) {
   const has = (need) => draft.attachments.some((one) => one.waitsFor === need);
   return has("room") ? describeSizeLimit() : t(has("connection") ? "write.not-uploaded-yet" : "write.not-uploaded");
+}
+
+/** Return why a draft cannot leave; empty if it can. Sending waits for uploads, so they count only with `needsFiles`. */
+export function findObstacle(draft, { needsFiles = false } = {}) {
+  if (needsFiles && draft.attachments.some((one) => !one.blobId)) return describeMissingUpload(draft);
+  const recipients = listRecipients(draft);
+  if (!recipients.length) return t("write.nobody");
+  const wrong = recipients.find((one) => !ADDRESS.test(one.email));
+  return wrong ? t("write.wrong-address", { address: wrong.email }) : "";
+}
+
+/** Return what a server can object to. */
+const listRefusable = (draft) => JSON.stringify([draft.identityId, listRecipients(draft), draft.attachments.length]);
+
+/** Show the server's refusal until the sender, the recipients or the files change, or until the next attempt. */
+export function refuseDraft(draft, text) {
+  draft.refusal = { text, cause: listRefusable(draft) };
+}
+
+/** Drop the complaints about a draft whose causes the user has removed. @param {Draft} draft */
+export function reviseComplaints(draft) {
+  draft.obstacle &&= findObstacle(draft, { needsFiles: draft.attachments.some((one) => one.failure) });
+  if (draft.refusal?.cause && draft.refusal.cause !== listRefusable(draft)) draft.refusal = null;
 }
 
 /** Return the parts of an Email for those attachments that are uploaded. @param {Attachment[]} attachments */
@@ -316,7 +346,7 @@ export function toEmail(draft, mailboxId) {
   const lists = { to: draft.to, cc: draft.cc, bcc: draft.bcc, replyTo: draft.replyTo ?? identity.replyTo ?? [] };
   const email = {
     mailboxIds: { [mailboxId]: true },
-    keywords: { $draft: true, $seen: true },
+    keywords: { $draft: true, $seen: true, ...(draft.isStarred && { $flagged: true }) },
     from: [{ name: identity.name || null, email: identity.email }],
     ...Object.fromEntries(Object.entries(lists).filter(([, list]) => list.length)),
     subject: draft.subject,
@@ -358,7 +388,7 @@ export function keepCopy(draft) {
   const html = draft.html.replace(/ src="data:[^"]*"(?=[^>]* data-cid=)/g, "");
   const kept = { ...draft, html, attachments: draft.attachments.filter((one) => one.blobId), activity: "", failure: "" };
   try {
-    localStorage.setItem(COPY, JSON.stringify({ account: accountId(), draft: kept }));
+    localStorage.setItem(COPY, JSON.stringify({ account: accountId(), draft: { ...kept, obstacle: "" } }));
   } catch {
     // Too large for the browser: the server gets it in a moment.
   }

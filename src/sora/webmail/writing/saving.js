@@ -9,7 +9,16 @@ import { holdKeysFor } from "../early-keys.js";
 import { notify, offerUndo } from "../notices.js";
 import { changed, state } from "../store.js";
 import { t } from "../texts/texts.js";
-import { describeMissingUpload, describeSizeLimit, forgetCopy, isUntouched, keepCopy, makeMessageId, toEmail } from "./draft.js";
+import {
+  describeSizeLimit,
+  findObstacle,
+  forgetCopy,
+  isUntouched,
+  keepCopy,
+  makeMessageId,
+  reviseComplaints,
+  toEmail,
+} from "./draft.js";
 import { adoptSavedParts, GET_PARTS, recoverParts } from "./saved-parts.js";
 
 const PAUSE = 2_000; // milliseconds without a change, after which a draft is saved
@@ -52,6 +61,7 @@ export function queueWork(act) {
 export function touchDraft(draft) {
   if (draft.isDiscarded) return;
   draft.version += 1;
+  reviseComplaints(draft);
   plan(draft, PAUSE);
   keepCopy(draft);
   changed();
@@ -152,6 +162,7 @@ export async function readFate(draft, { isThorough = false } = {}) {
   if (!draft.emailId) return "";
   const [{ list }] = await call(["Email/get", { ids: [draft.emailId], properties: ["keywords"] }]);
   if (list.length && !list[0].keywords.$draft) return "sent";
+  if (list.length) draft.isStarred = Boolean(list[0].keywords.$flagged);
   if (list.length && !isThorough) return "";
   const isSent = (await findSentVersions(draft)).length > 0;
   if (list.length) return isSent ? "other-sent" : "";
@@ -238,7 +249,7 @@ export async function closeDraft() {
   } while (draft.version !== draft.savedVersion);
   if (draft.attachments.some((one) => one.failure && !failed.includes(one))) {
     // The saved draft lacks a file that the user expects in it.
-    draft.failure = describeMissingUpload(draft);
+    draft.obstacle = findObstacle(draft, { needsFiles: true });
     changed();
     return false;
   }

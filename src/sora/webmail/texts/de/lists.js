@@ -15,6 +15,7 @@ export default {
   "list.selected": "{count} von {total} ausgewählt",
   "list.select": "„{subject}“ auswählen",
   "list.scheduled": "Geplant für {date}",
+  "list.undelivered": "Nicht zugestellt",
   "list.draft": "Entwurf",
   "list.answered": "Beantwortet",
   "list.attachment": "Mit Anhang",
@@ -30,6 +31,7 @@ export default {
     one: "Unterhaltung nach {mailbox} verschoben.",
     other: "{count} Unterhaltungen nach {mailbox} verschoben.",
   },
+  "notice.partly-moved": "Möglicherweise wurde nur ein Teil der Nachrichten verschoben.",
   "notice.destroyed": { one: "Unterhaltung endgültig gelöscht.", other: "{count} Unterhaltungen endgültig gelöscht." },
 
   "confirm.destroy": {

@@ -47,7 +47,7 @@ export default {
   "filters.about": "Neue E-Mails durchlaufen diese Regeln von oben nach unten.",
   "filters.changed":
     "Ein anderes Programm hat das Skript dieser Regeln geändert. Es wird ersetzt, wenn Sie hier eine Regel ändern.",
-  "filters.outdated": "Eine Regel für eine Mailingliste greift möglicherweise nicht. Bitte öffnen und erneut speichern.",
+  "filters.outdated": "Eine Regel übersieht womöglich einige ihrer Nachrichten. Öffnen Sie sie und speichern Sie sie erneut.",
   "filters.replaced": "Diese Regeln sind ausgeschaltet, weil das Skript „{name}“ eines anderen Programms verwendet wird.",
   "filters.off": "Diese Regeln sind ausgeschaltet. Wählen Sie unten, was neue E-Mails filtert.",
   "filters.add": "Regel hinzufügen",
@@ -109,6 +109,7 @@ export default {
   "deleted.from": "Gelöscht aus {mailbox}, {date}",
   "deleted.drafts": { one: "{count} Fassung eines Entwurfs zeigen", other: "{count} Fassungen von Entwürfen zeigen" },
   "deleted.all": "Alle auswählen",
+  "deleted.selected": "Ausgewählt: {number}",
   "deleted.restore": "Wiederherstellen",
   "deleted.restored": { one: "{count} Nachricht wiederhergestellt.", other: "{count} Nachrichten wiederhergestellt." },
   "deleted.mailbox-restored": "„{name}“ wiederhergestellt.",

@@ -15,6 +15,7 @@ export default {
   "list.selected": "{count} of {total} selected",
   "list.select": "Select “{subject}”",
   "list.scheduled": "Scheduled for {date}",
+  "list.undelivered": "Not delivered",
   "list.draft": "Draft",
   "list.answered": "Answered",
   "list.attachment": "Has attachments",
@@ -30,6 +31,7 @@ export default {
     one: "Conversation moved to {mailbox}.",
     other: "{count} conversations moved to {mailbox}.",
   },
+  "notice.partly-moved": "Only some of the messages may have been moved.",
   "notice.destroyed": { one: "Conversation permanently deleted.", other: "{count} conversations permanently deleted." },
 
   "confirm.destroy": {

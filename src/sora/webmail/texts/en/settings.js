@@ -46,7 +46,7 @@ export default {
 
   "filters.about": "New mail goes through these rules from top to bottom.",
   "filters.changed": "Another program has changed the script of these rules. It is replaced when you change a rule here.",
-  "filters.outdated": "A rule for a mailing list may miss its messages. Open it and save it again.",
+  "filters.outdated": "A rule may miss some of its messages. Open it and save it again.",
   "filters.replaced": "These rules are off, because the script “{name}” of another program is used.",
   "filters.off": "These rules are off. Choose below what filters new mail.",
   "filters.add": "Add a rule",
@@ -108,6 +108,7 @@ export default {
   "deleted.from": "Deleted from {mailbox}, {date}",
   "deleted.drafts": { one: "Show {count} version of a draft", other: "Show {count} versions of drafts" },
   "deleted.all": "Select all",
+  "deleted.selected": "Selected: {number}",
   "deleted.restore": "Restore",
   "deleted.restored": { one: "{count} message restored.", other: "{count} messages restored." },
   "deleted.mailbox-restored": "“{name}” restored.",

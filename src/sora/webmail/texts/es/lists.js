@@ -15,6 +15,7 @@ export default {
   "list.selected": "Selección: {count} de {total}",
   "list.select": "Seleccionar «{subject}»",
   "list.scheduled": "Programado para el {date}",
+  "list.undelivered": "No entregado",
   "list.draft": "Borrador",
   "list.answered": "Respondido",
   "list.attachment": "Con adjuntos",
@@ -27,6 +28,7 @@ export default {
   "search.hint": "Buscar correo",
 
   "notice.moved": { one: "Conversación movida a {mailbox}.", other: "{count} conversaciones movidas a {mailbox}." },
+  "notice.partly-moved": "Puede que solo se haya movido una parte de los mensajes.",
   "notice.destroyed": {
     one: "Conversación eliminada definitivamente.",
     other: "{count} conversaciones eliminadas definitivamente.",

@@ -46,7 +46,7 @@ export default {
 
   "filters.about": "El correo nuevo pasa por estas reglas de arriba abajo.",
   "filters.changed": "Otro programa modificó el script de estas reglas. Se reemplazará si cambia una regla aquí.",
-  "filters.outdated": "Puede que una regla para una lista de correo no funcione. Hay que abrirla y guardarla de nuevo.",
+  "filters.outdated": "Puede que una regla pase por alto algunos de sus mensajes. Ábrala y guárdela de nuevo.",
   "filters.replaced": "Estas reglas están desactivadas porque se usa el script «{name}» de otro programa.",
   "filters.off": "Estas reglas están desactivadas. Elija abajo qué filtra el correo nuevo.",
   "filters.add": "Añadir una regla",
@@ -108,6 +108,7 @@ export default {
   "deleted.from": "Eliminado de {mailbox}, {date}",
   "deleted.drafts": { one: "Mostrar {count} versión de un borrador", other: "Mostrar {count} versiones de borradores" },
   "deleted.all": "Seleccionar todo",
+  "deleted.selected": "Seleccionados: {number}",
   "deleted.restore": "Restaurar",
   "deleted.restored": { one: "Se restauró {count} mensaje.", other: "Se restauraron {count} mensajes." },
   "deleted.mailbox-restored": "Se restauró «{name}».",

@@ -15,6 +15,7 @@ export default {
   "list.selected": "Sélection : {count} sur {total}",
   "list.select": "Sélectionner « {subject} »",
   "list.scheduled": "Programmé pour le {date}",
+  "list.undelivered": "Non remis",
   "list.draft": "Brouillon",
   "list.answered": "Répondu",
   "list.attachment": "Avec pièces jointes",
@@ -27,6 +28,7 @@ export default {
   "search.hint": "Rechercher un message",
 
   "notice.moved": { one: "Conversation déplacée vers {mailbox}.", other: "{count} conversations déplacées vers {mailbox}." },
+  "notice.partly-moved": "Seule une partie des messages a peut-être été déplacée.",
   "notice.destroyed": {
     one: "Conversation supprimée définitivement.",
     other: "{count} conversations supprimées définitivement.",

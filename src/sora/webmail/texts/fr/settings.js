@@ -47,7 +47,7 @@ export default {
 
   "filters.about": "Les nouveaux messages passent par ces règles, de haut en bas.",
   "filters.changed": "Un autre logiciel a modifié le script de ces règles. Il sera remplacé si vous modifiez une règle ici.",
-  "filters.outdated": "Une règle pour une liste de diffusion risque de ne pas fonctionner. Ouvrez-la et enregistrez-la à nouveau.",
+  "filters.outdated": "Une règle peut manquer certains de ses messages. Ouvrez-la et enregistrez-la de nouveau.",
   "filters.replaced": "Ces règles sont désactivées, car le script « {name} » d’un autre logiciel est utilisé.",
   "filters.off": "Ces règles sont désactivées. Choisissez ci-dessous ce qui filtre les nouveaux messages.",
   "filters.add": "Ajouter une règle",
@@ -109,6 +109,7 @@ export default {
   "deleted.from": "Supprimé du dossier {mailbox}, {date}",
   "deleted.drafts": { one: "Afficher {count} version de brouillon", other: "Afficher {count} versions de brouillons" },
   "deleted.all": "Tout sélectionner",
+  "deleted.selected": "Sélectionnés : {number}",
   "deleted.restore": "Restaurer",
   "deleted.restored": { one: "{count} message restauré.", other: "{count} messages restaurés." },
   "deleted.mailbox-restored": "Dossier « {name} » restauré.",

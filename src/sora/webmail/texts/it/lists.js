@@ -15,6 +15,7 @@ export default {
   "list.selected": "Selezione: {count} di {total}",
   "list.select": "Seleziona «{subject}»",
   "list.scheduled": "Programmato per il {date}",
+  "list.undelivered": "Non consegnato",
   "list.draft": "Bozza",
   "list.answered": "Risposto",
   "list.attachment": "Con allegati",
@@ -27,6 +28,7 @@ export default {
   "search.hint": "Cerca nella posta",
 
   "notice.moved": { one: "Conversazione spostata in {mailbox}.", other: "{count} conversazioni spostate in {mailbox}." },
+  "notice.partly-moved": "Forse è stata spostata solo una parte dei messaggi.",
   "notice.destroyed": {
     one: "Conversazione eliminata definitivamente.",
     other: "{count} conversazioni eliminate definitivamente.",

@@ -46,7 +46,7 @@ export default {
 
   "filters.about": "La nuova posta passa per queste regole dall’alto in basso.",
   "filters.changed": "Un altro programma ha modificato lo script di queste regole. Modificando una regola qui, verrà sostituito.",
-  "filters.outdated": "Una regola per una mailing list potrebbe non funzionare. Occorre aprirla e salvarla di nuovo.",
+  "filters.outdated": "Una regola potrebbe ignorare alcuni dei suoi messaggi. Aprirla e salvarla di nuovo.",
   "filters.replaced": "Queste regole sono disattivate perché è in uso lo script «{name}» di un altro programma.",
   "filters.off": "Queste regole sono disattivate. Scegliere qui sotto che cosa filtra la nuova posta.",
   "filters.add": "Aggiungi una regola",
@@ -108,6 +108,7 @@ export default {
   "deleted.from": "Eliminato da {mailbox}, {date}",
   "deleted.drafts": { one: "Mostra {count} versione di una bozza", other: "Mostra {count} versioni di bozze" },
   "deleted.all": "Seleziona tutto",
+  "deleted.selected": "Selezionati: {number}",
   "deleted.restore": "Ripristina",
   "deleted.restored": { one: "{count} messaggio ripristinato.", other: "{count} messaggi ripristinati." },
   "deleted.mailbox-restored": "Cartella «{name}» ripristinata.",

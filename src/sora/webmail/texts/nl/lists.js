@@ -15,6 +15,7 @@ export default {
   "list.selected": "{count} van {total} geselecteerd",
   "list.select": "‘{subject}’ selecteren",
   "list.scheduled": "Gepland voor {date}",
+  "list.undelivered": "Niet afgeleverd",
   "list.draft": "Concept",
   "list.answered": "Beantwoord",
   "list.attachment": "Met bijlagen",
@@ -27,6 +28,7 @@ export default {
   "search.hint": "Zoeken in e-mail",
 
   "notice.moved": { one: "Gesprek verplaatst naar {mailbox}.", other: "{count} gesprekken verplaatst naar {mailbox}." },
+  "notice.partly-moved": "Mogelijk is maar een deel van de berichten verplaatst.",
   "notice.destroyed": { one: "Gesprek definitief verwijderd.", other: "{count} gesprekken definitief verwijderd." },
 
   "confirm.destroy": { one: "Dit gesprek definitief verwijderen?", other: "{count} gesprekken definitief verwijderen?" },

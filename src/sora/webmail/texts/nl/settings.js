@@ -47,7 +47,7 @@ export default {
   "filters.about": "Nieuwe e-mail doorloopt deze regels van boven naar beneden.",
   "filters.changed":
     "Een ander programma heeft het script van deze regels gewijzigd. Het wordt vervangen als u hier een regel wijzigt.",
-  "filters.outdated": "Een regel voor een mailinglijst werkt mogelijk niet. Open de regel en sla deze opnieuw op.",
+  "filters.outdated": "Een regel mist mogelijk enkele berichten. Open de regel en sla hem opnieuw op.",
   "filters.replaced": "Deze regels staan uit, omdat het script ‘{name}’ van een ander programma wordt gebruikt.",
   "filters.off": "Deze regels staan uit. Kies hieronder wat nieuwe e-mail filtert.",
   "filters.add": "Regel toevoegen",
@@ -109,6 +109,7 @@ export default {
   "deleted.from": "Verwijderd uit {mailbox}, {date}",
   "deleted.drafts": { one: "{count} versie van een concept tonen", other: "{count} versies van concepten tonen" },
   "deleted.all": "Alles selecteren",
+  "deleted.selected": "Geselecteerd: {number}",
   "deleted.restore": "Herstellen",
   "deleted.restored": { one: "{count} bericht is hersteld.", other: "{count} berichten zijn hersteld." },
   "deleted.mailbox-restored": "‘{name}’ is hersteld.",

@@ -15,6 +15,7 @@ export default {
   "list.selected": "Zaznaczono {count} z {total}",
   "list.select": "Zaznacz „{subject}”",
   "list.scheduled": "Zaplanowano na {date}",
+  "list.undelivered": "Nie dostarczono",
   "list.draft": "Wersja robocza",
   "list.answered": "Odpowiedziano",
   "list.attachment": "Z załącznikami",
@@ -32,6 +33,7 @@ export default {
     many: "Przeniesiono {count} wątków do folderu {mailbox}.",
     other: "Przeniesiono {count} wątku do folderu {mailbox}.",
   },
+  "notice.partly-moved": "Być może przeniesiono tylko część wiadomości.",
   "notice.destroyed": {
     one: "Trwale usunięto wątek.",
     few: "Trwale usunięto {count} wątki.",

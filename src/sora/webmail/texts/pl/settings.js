@@ -47,7 +47,7 @@ export default {
 
   "filters.about": "Nowa poczta przechodzi przez te reguły od góry do dołu.",
   "filters.changed": "Inny program zmienił skrypt tych reguł. Zostanie on zastąpiony, gdy zmienisz tu regułę.",
-  "filters.outdated": "Reguła dla listy mailingowej może nie działać. Otwórz ją i zapisz ponownie.",
+  "filters.outdated": "Reguła może pomijać część wiadomości. Otwórz ją i zapisz ponownie.",
   "filters.replaced": "Te reguły są wyłączone, ponieważ używany jest skrypt „{name}” innego programu.",
   "filters.off": "Te reguły są wyłączone. Wybierz poniżej, co filtruje nową pocztę.",
   "filters.add": "Dodaj regułę",
@@ -114,6 +114,7 @@ export default {
     other: "Pokaż {count} wersji roboczej",
   },
   "deleted.all": "Zaznacz wszystko",
+  "deleted.selected": "Zaznaczono: {number}",
   "deleted.restore": "Przywróć",
   "deleted.restored": {
     one: "Przywrócono {count} wiadomość.",

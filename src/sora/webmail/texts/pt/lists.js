@@ -15,6 +15,7 @@ export default {
   "list.selected": "Seleção: {count} de {total}",
   "list.select": "Selecionar “{subject}”",
   "list.scheduled": "Agendado para {date}",
+  "list.undelivered": "Não entregue",
   "list.draft": "Rascunho",
   "list.answered": "Respondida",
   "list.attachment": "Com anexos",
@@ -27,6 +28,7 @@ export default {
   "search.hint": "Pesquisar e-mail",
 
   "notice.moved": { one: "Conversa movida para {mailbox}.", other: "{count} conversas movidas para {mailbox}." },
+  "notice.partly-moved": "Talvez só parte das mensagens tenha sido movida.",
   "notice.destroyed": { one: "Conversa eliminada definitivamente.", other: "{count} conversas eliminadas definitivamente." },
 
   "confirm.destroy": { one: "Eliminar esta conversa definitivamente?", other: "Eliminar {count} conversas definitivamente?" },

@@ -46,7 +46,7 @@ export default {
 
   "filters.about": "As novas mensagens passam por estas regras, de cima para baixo.",
   "filters.changed": "Outro programa alterou o script destas regras. Ele será substituído se alterar uma regra aqui.",
-  "filters.outdated": "Uma regra para uma lista de e-mail pode não funcionar. Abra-a e guarde-a novamente.",
+  "filters.outdated": "Uma regra pode ignorar algumas das suas mensagens. Abra-a e guarde-a novamente.",
   "filters.replaced": "Estas regras estão desativadas porque está em uso o script “{name}” de outro programa.",
   "filters.off": "Estas regras estão desativadas. Escolha abaixo o que filtra as novas mensagens.",
   "filters.add": "Adicionar uma regra",
@@ -108,6 +108,7 @@ export default {
   "deleted.from": "Eliminada de {mailbox}, {date}",
   "deleted.drafts": { one: "Mostrar {count} versão de um rascunho", other: "Mostrar {count} versões de rascunhos" },
   "deleted.all": "Selecionar tudo",
+  "deleted.selected": "Selecionadas: {number}",
   "deleted.restore": "Restaurar",
   "deleted.restored": { one: "{count} mensagem restaurada.", other: "{count} mensagens restauradas." },
   "deleted.mailbox-restored": "Pasta “{name}” restaurada.",
