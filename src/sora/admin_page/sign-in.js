@@ -136,6 +136,8 @@ function codesForm() {
   </form>`;
 }
 
+addEventListener("beforeunload", (event) => document.querySelector("#codes li") && event.preventDefault());
+
 export function signInView(head) {
   return html`<main id="sign-in">${head}<p id="sign-in-message" class="news complaint"
     role="alert">${failure}</p>${form()}</main>`;

@@ -1,6 +1,6 @@
 // Team mailboxes and groups: their tables, and the forms that make them.
 
-import { awaitReload, call, getDomain, Refusal } from "./calls.js";
+import { awaitReload, call, getDomain, ignoreMissing } from "./calls.js";
 import {
   AddressPicker,
   field,
@@ -112,13 +112,11 @@ function openTeamForm() {
   const save = async () => {
     const { address: email, members } = form.readFields();
     const body = { email, members, ...(named.name.trim() && named) };
-    try {
-      await call("createTeam", {}, { body });
-    } catch (error) {
-      if (!(error instanceof Refusal) || error.code !== "AccountExists") throw error;
-      if (!(await askToConfirm(t("teams.convert-ask", { email }), t("teams.convert"), t("teams.convert-about")))) return;
-      await call("createTeam", {}, { body: { ...body, existing: true } });
-    }
+    // A refused attempt would stand in the audit log.
+    const holder = await call("exists", {}, { ids: [email] }).catch(ignoreMissing);
+    const existing = Boolean(holder?.exists && !holder.deleted);
+    if (existing && !(await askToConfirm(t("teams.convert-ask", { email }), t("teams.convert"), t("teams.convert-about")))) return;
+    await call("createTeam", {}, { body: { ...body, ...(existing && { existing }) } });
     closeDialog();
     await awaitReload(teams.load());
     notify(t("teams.created", { email }));

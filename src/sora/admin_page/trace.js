@@ -121,6 +121,19 @@ function listOutgoingEvents({ outcome, outgoing, peer, reply, error, queue_id, m
   ].filter(Boolean);
 }
 
+/** Whether the trace has a later attempt to deliver the same message to the same recipient. */
+function isRepeated({ id, at, message_id, sender, recipient }) {
+  const isLater = (one) => one.id !== id && Date.parse(one.at) >= Date.parse(at) && (one.outcome !== "deferred" || one.id > id);
+  const isSame = (one) => !one.outgoing && one.message_id === message_id && one.sender === sender && one.recipient === recipient;
+  return Boolean(message_id) && deliveries.rows.some((one) => isSame(one) && isLater(one));
+}
+
+/** The copies for the members of a list wait in this server's queue. */
+function describeDeferral(delivery) {
+  const key = isRepeated(delivery) ? "trace.repeated" : delivery.original_recipient ? "trace.queued" : "trace.deferred";
+  return t(key, { reason: delivery.error ?? "" });
+}
+
 /** Return what happened to a delivery, as pairs of a drawing and a sentence. */
 function listEvents(delivery) {
   const { outcome, mailbox, now, removed, error, members } = delivery;
@@ -138,7 +151,7 @@ function listEvents(delivery) {
     outcome === "duplicate" && ["copy", t("trace.duplicate")],
     outcome === "taken" && ["minus", t("trace.taken")],
     outcome === "refused" && ["junk", t("trace.refused", { reason: error ?? "" })],
-    outcome === "deferred" && ["clock", t("trace.deferred", { reason: error ?? "" })],
+    outcome === "deferred" && ["clock", describeDeferral(delivery)],
     !delivery.email && ["help", t("trace.mistyped")],
     removed && [
       "trash",
@@ -152,10 +165,11 @@ function listEvents(delivery) {
   ].filter(Boolean);
 }
 
-function findState({ outcome, now, removed, filtered }) {
+function findState(delivery) {
+  const { outcome, now, removed, filtered } = delivery;
   if (outcome === "refused") return ["refused", "deleted"];
   if (outcome === "sent") return ["sent", "active"];
-  if (outcome === "deferred") return ["waiting", "suspended"];
+  if (outcome === "deferred") return isRepeated(delivery) ? ["repeated", ""] : ["waiting", "suspended"];
   if (now.length) return ["delivered", "active"];
   if (removed || outcome !== "taken") return ["deleted", "suspended"];
   return filtered.some((one) => one === FORWARDED || REDIRECTED.test(one)) ? ["forwarded", "active"] : ["not-kept", "suspended"];
