@@ -107,6 +107,7 @@ class SampleValues:
             ("*_profile", "owner", [BOB]),
             ("*_profile", "mailbox", ["INBOX"]),
             ("relay *", "ids", [1]),
+            ("end_access|accounts end-access", "kind", ["forward"]),
             ("*", "email|owner|user|to|recipient|recipients", [ANN]),
             ("*", "alias|aliases|add_alias", [*new_addresses, f"new@{_NEW_DOMAIN}"]),
             ("*", "primary|remove_alias|removed_aliases", [ALIAS]),

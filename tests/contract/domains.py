@@ -8,6 +8,7 @@ from sora.core.ids import AccountId
 from sora.core.rights import RightsEdit, parse_rights
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.interfaces.model import NewMailbox
+from sora.storage.interfaces.sessions import NewSession
 from tests.contract.base import HASH, StoreContract
 
 A, B, C = "a.example", "b.example", "c.example"
@@ -156,16 +157,22 @@ class DomainLinksContract(DomainsCase):
         self.assertEqual([await self.grants.list_shares(self.ids[one]) for one in (ANN_A, BOB_A)], [{}, {}])
         self.assertEqual(await self.grants.list_memberships(self.ids[BOB_A]), [])
 
-    async def test_sign_ins_end_only_if_the_new_domain_is_stricter(self) -> None:
+    async def test_a_rename_ends_only_the_sign_ins_that_the_new_domain_forbids(self) -> None:
         await self.domains.link_domains(A, B)
         await self.store.second_factors.set_required(A, is_required=True)
-        before = [await self.accounts.find_login_account(one) for one in (BOB_A, ANN_B)]
+        before = []
+        for address in (BOB_A, ANN_B):
+            account = (await self.accounts.read_account(address)).id
+            await self.accounts.set_password(account, "{PLAIN}secret")
+            login = await self.accounts.find_login_account(address)
+            session = NewSession(id=address, account=account, credential=login.main_credential.id, client="", peer="")
+            await self.store.sessions.add(session, generation=login.generation, lifetime=600, count_max=9)
+            before.append(login)
         await self.change_primary(BOB_A, f"bob@{B}")
         await self.change_primary(ANN_B, f"anne@{A}")
         after = [await self.accounts.find_login_account(one) for one in (BOB_A, ANN_B)]
-        self.assertEqual(
-            [new.generation > old.generation for old, new in zip(before, after, strict=True)], [False, True]
-        )
+        self.assertEqual([one.generation for one in after], [one.generation for one in before])
+        self.assertEqual([len(await self.store.sessions.list_sessions(one.account)) for one in after], [1, 0])
 
 
 class AliasDomainsContract(DomainsCase):

@@ -6,7 +6,7 @@ from sora.core.ids import AccountId, MailboxId
 from sora.core.rights import ALL_RIGHTS, RightsEdit, RightsGrant, parse_rights
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.grants import ANYONE, AclEntry
-from sora.storage.interfaces.model import NewMailbox
+from sora.storage.interfaces.model import Actor, NewMailbox
 from tests.contract.base import HASH, StoreContract
 
 BOB = "bob@example.org"
@@ -257,7 +257,9 @@ class SharingContract(StoreContract):
 
         async def give(rights: str, by: AccountId | None = None) -> None:
             given = parse_rights(rights)
-            await grants.change_rights(self.work, BOB, RightsEdit.REPLACE, given, negative=False, by=by)
+            await grants.change_rights(
+                self.work, BOB, RightsEdit.REPLACE, given, negative=False, by=by and Actor(by, "", "imap", "")
+            )
 
         await give("lr")
         await give("lrs", self.account)

@@ -78,7 +78,11 @@ class Servers(MemoryDialogServer):
             )
             return Pop3Factory(Pop3Services(connection_limits, drops))
         scripts = ScriptUseCases(
-            self.store.scripts, ScriptPrograms(self.store.scripts), max_script_size=5_000, max_scripts=2
+            self.store.scripts,
+            ScriptPrograms(self.store.scripts),
+            self.store.audit_trail,
+            max_script_size=5_000,
+            max_scripts=2,
         )
         return ManageSieveFactory(ManageSieveServices(connection_limits, scripts))
 

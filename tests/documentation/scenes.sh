@@ -316,6 +316,7 @@ act_as_thief() {
     wait_for sh -c 'sora-admin credentials list bob@example.org | grep "(main) *used [0-9]"'
     sora-admin credentials add bob@example.org --name tablet
     sora-admin forwards add bob@example.org thief@example.net
+    sora-admin acl grant --email bob@example.org --mailbox INBOX --identifier ann@example.org --rights read
 }
 
 # ---------------------------------------------------------------- losses

@@ -13,9 +13,9 @@ from sora.administration.operations.table import OPERATIONS as ADMIN_OPERATIONS
 from sora.servers.user_api.table import OPERATIONS as USER_OPERATIONS
 
 READING_COMMANDS = (
-    "accounts list; accounts show; acl list; administrators list; affinity list; api-keys list; audit; "
-    "auth-cache status; backends list; cache stats; cells list; cells show; check; cluster status; config check; "
-    "organisations list; organisations show; "
+    "accounts access; accounts list; accounts show; acl list; administrators list; affinity list; api-keys list; "
+    "audit; auth-cache status; backends list; cache stats; cells list; cells show; check; cluster status; "
+    "config check; organisations list; organisations show; "
     "config show; connections list; credentials list; credentials show; domains list; export-maildir; "
     "forwards list; forwards show; "
     "groups list; health; mailboxes deleted; mailboxes list; masters list; masters uses; messages deleted; "
@@ -81,6 +81,9 @@ NOT_STEPS = {
     "concerns the one receiver of webhooks, which the checks add and resume": (
         "webhooks add; webhooks remove; POST /webhooks; PATCH /webhooks/{name}; DELETE /webhooks/{name}; "
         "POST /webhooks/{name}/test"
+    ),
+    "ends ways out that the model does not have; test_securing.py sets each of them on a real server": (
+        "accounts end-access; accounts secure; POST /accounts/{email}/access/end; POST /accounts/{email}/secure"
     ),
     "ends one token; the steps end sign-ins by password or by account": "POST /auth/logout; DELETE /auth/sessions/{id}",
 }

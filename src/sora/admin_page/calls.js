@@ -31,10 +31,10 @@ const CALLS = {
   remove: ["DELETE", "/accounts/{email}"],
   leave: ["POST", "/accounts/{email}/leave"],
   restore: ["POST", "/accounts/{email}/restore"],
-  passwords: ["GET", "/accounts/{email}/credentials"],
-  revoke: ["DELETE", "/accounts/{email}/credentials/{id}"],
+  access: ["GET", "/accounts/{email}/access"],
+  endAccess: ["POST", "/accounts/{email}/access/end"],
+  secure: ["POST", "/accounts/{email}/secure"],
   disconnect: ["POST", "/connections/kick"],
-  factors: ["GET", "/accounts/{email}/second-factors"],
   resetFactors: ["DELETE", "/accounts/{email}/second-factors"],
   deletedMessages: ["GET", "/accounts/{email}/messages/deleted"],
   restoreMessages: ["POST", "/accounts/{email}/messages/restore"],
@@ -158,6 +158,11 @@ export async function call(name, query = {}, { ids = [], body = null } = {}) {
   // Another key may have been entered meanwhile.
   if (answer.status === 401 && (key || isInside) && key === sessionStorage.getItem(KEY)) leave(refusal.message);
   throw refusal;
+}
+
+/** Add a sentence to the warnings about a change, unless it is empty. */
+export function addWarning(text) {
+  if (text) warnings.add(text);
 }
 
 /** Return the server's warnings about the changes since the last call of this function. */

@@ -3,16 +3,14 @@
 import { call } from "./calls.js";
 import { t } from "./webmail/texts/texts.js";
 
-/** @typedef {{email: string, is_list: boolean, targets: number}} Membership */
-
 /**
  * Return the addresses whose mail nobody gets without an account: lists and teams, and the forwards of people.
- * @param {{lists: Membership[], sole_teams: string[]}} profile
+ * @param {{kind: string, name: string, traits: string[]}[]} entries the account's list of access
  */
-export function findOrphans({ lists, sole_teams: teams }) {
-  const find = (/** @type {boolean} */ isList) =>
-    lists.filter((one) => one.is_list === isList && one.targets === 1).map((one) => one.email);
-  return { lists: find(true), teams, forwards: find(false) };
+export function findOrphans(entries) {
+  const alone = entries.filter((one) => one.traits.includes("only_target"));
+  const find = (/** @type {string} */ trait) => alone.filter((one) => one.traits.includes(trait)).map((one) => one.name);
+  return { lists: find("list"), teams: alone.filter((one) => one.kind === "team").map((one) => one.name), forwards: find("forward") };
 }
 
 /**

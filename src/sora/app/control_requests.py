@@ -67,6 +67,9 @@ class ConnectionEntry:
     duration: float
     """Seconds."""
     end: Callable[[], None]
+    permanent_id: str
+    """Empty before the sign-in, and if only a backend knows the account."""
+    is_master: bool
 
 
 def _walk_connections(servers: "ProxyListeners") -> Iterator[ConnectionEntry]:
@@ -79,9 +82,20 @@ def _walk_connections(servers: "ProxyListeners") -> Iterator[ConnectionEntry]:
                 connection.name,
                 connection.duration,
                 connection.close_for_administrator,
+                "" if connection.user is None else connection.user.permanent_id,
+                connection.user is not None and bool(connection.user.master),
             )
     for user in list(servers.event_listeners):
-        yield ConnectionEntry(user.address, HTTP_PROTOCOL, user.peer, user.session, user.duration, user.end)
+        yield ConnectionEntry(
+            user.address,
+            HTTP_PROTOCOL,
+            user.peer,
+            user.session,
+            user.duration,
+            user.end,
+            user.permanent_id,
+            user.is_master,
+        )
 
 
 def _find_connections(servers: "ProxyListeners", details: requests.ConnectionFilter) -> Iterator[ConnectionEntry]:
@@ -95,9 +109,13 @@ def _find_connections(servers: "ProxyListeners", details: requests.ConnectionFil
     lasted = details.get("lasted", 0.0)
     excepted = set(details.get("except", "").split("\n")) - {""}
     for connection in _walk_connections(servers):
+        if "account" in details and connection.permanent_id:
+            is_named = connection.permanent_id == details["account"]
+        else:
+            is_named = name in ("", connection.email)
         if (
             (connection.email or ((network is not None or session) and not domain))
-            and (not name or connection.email == name)
+            and is_named
             and (not domain or connection.email.endswith("@" + domain))
             and connection.email not in excepted
             and protocol in ("", connection.protocol.removesuffix("_proxy"))
@@ -121,6 +139,9 @@ def list_connections(servers: "ProxyListeners", details: requests.ConnectionFilt
         }
         for connection in connections[:ENTRIES_MAX]
     ]
+    if "account" in details:
+        for row, connection in zip(listed, connections, strict=False):
+            row["duration"], row["is_master"] = connection.duration, connection.is_master
     return {"total": len(connections), "connections": listed}
 
 

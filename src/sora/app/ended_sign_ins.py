@@ -13,7 +13,7 @@ from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
 
 from sora import aio
-from sora.auth.login import SignedIn
+from sora.auth.login import SignedIn, is_sign_in_valid
 from sora.core.errors import Temporary
 from sora.net.client_connection import ClientConnection, ClientConnectionFactory
 from sora.storage.interfaces.masters import MasterStore
@@ -21,6 +21,8 @@ from sora.storage.postgres.accounts.administration import PostgresAccounts
 
 _RETRY_INTERVAL: Final = 1.0
 """Seconds until the database is asked again if it did not answer."""
+_PAGE_SIZE: Final = 200
+"""Connections whose accounts one statement reads."""
 
 
 class EndedSignInsCheck:
@@ -43,14 +45,12 @@ class EndedSignInsCheck:
     def check_all(self, *, has_cells: bool) -> None:
         """Start to check all connections, in place of a check that still runs."""
         self._accounts_check.cancel()
-        close = partial(self._close_for_accounts, has_cells=has_cells)
-        self._accounts_check = aio.start(self._repeat_until_answered(close))
-        self.check_masters()
+        self._accounts_check = aio.start(self._repeat_until_answered(partial(self._close_ended, has_cells=has_cells)))
 
     def check_masters(self) -> None:
         """Start to check the connections of masters, in place of such a check that still runs."""
         self._masters_check.cancel()
-        self._masters_check = aio.start(self._repeat_until_answered(self._close_for_masters))
+        self._masters_check = aio.start(self._repeat_until_answered(partial(self._close_ended, masters_only=True)))
 
     def cancel(self) -> None:
         """End the running checks."""
@@ -65,51 +65,27 @@ class EndedSignInsCheck:
                 except Temporary:
                     await aio.sleep(self._clock, _RETRY_INTERVAL)
 
-    def _list_users(self) -> dict[ClientConnection[Any], SignedIn]:
-        return {
-            connection: connection.user
+    async def _close_ended(self, *, has_cells: bool = False, masters_only: bool = False) -> None:
+        users = [
+            (connection, user)
             for factory in self._find_factories()
             for connection in factory.connections
-            if connection.user is not None
-        }
+            if (user := connection.user) is not None and (user.master_id is not None or not masters_only)
+        ]
+        for start in range(0, len(users), _PAGE_SIZE):
+            await self._check_page(users[start : start + _PAGE_SIZE], has_cells=has_cells)
 
-    def _select_unchanged(
-        self, users: dict[ClientConnection[Any], SignedIn]
-    ) -> list[tuple[ClientConnection[Any], SignedIn]]:
-        """Return those connections that are still open, with the same sign-in."""
-        present = self._list_users()
-        return [(connection, user) for connection, user in users.items() if present.get(connection) is user]
-
-    async def _close_for_accounts(self, *, has_cells: bool) -> None:
-        if not (users := self._list_users()):
-            return
-        accounts = {user.account for user in users.values()}
+    async def _check_page(self, users: list[tuple[ClientConnection[Any], SignedIn]], *, has_cells: bool) -> None:
+        accounts = {user.account for _, user in users}
         absent = await self._accounts.find_absent_accounts(accounts) if has_cells else set()
-        generations = await self._accounts.read_generations(accounts)
-        for connection, user in self._select_unchanged(users):
+        logins = await self._accounts.read_login_accounts(accounts)
+        names = {user.master for _, user in users if user.master_id is not None}
+        masters = {name: await self._masters.find(name) for name in names}
+        for connection, user in users:
+            if connection.user is not user:
+                continue
             if user.account in absent:
                 connection.close_after_move()
-            elif user.permanent_id and _has_ended(user, generations.get(user.account)):
+            elif user.permanent_id and not is_sign_in_valid(user, logins.get(user.account), masters.get(user.master)):
                 # A user without a permanent id was verified by a backend, which ends the connection itself.
                 connection.close_for_administrator()
-
-    async def _close_for_masters(self) -> None:
-        users = {connection: user for connection, user in self._list_users().items() if user.master_id is not None}
-        if not users:
-            return
-        masters = {name: await self._masters.find(name) for name in {user.master for user in users.values()}}
-        # An account may have got an address in another domain since the sign-in.
-        limited = {user.permanent_id for user in users.values() if (one := masters[user.master]) and one.domains}
-        locations = await self._accounts.locate_accounts(limited) if limited else {}
-        for connection, user in self._select_unchanged(users):
-            master, location = masters[user.master], locations.get(user.permanent_id)
-            address = user.address if location is None else location.address
-            if master is None or master.id != user.master_id or not master.covers(address):
-                connection.close_for_administrator()
-
-
-def _has_ended(user: SignedIn, present: tuple[int, list[int]] | None) -> bool:
-    if present is None:
-        return True
-    generation, credentials = present
-    return generation > user.generation or user.credential not in (None, *credentials)

@@ -62,14 +62,15 @@ def parse_rights(letters: str) -> Rights:
     return frozenset(rights)
 
 
-def parse_right_words(text: str) -> Rights:
+def parse_right_words(text: str, *, reader_marks_seen: bool = True) -> Rights:
     """Parse words or letters for rights. Raises `ValueError` with a list of what is permitted.
 
     Words such as `delete` also consist of letters of rights. To reject them, no letter may occur twice.
+    Unless `reader_marks_seen`, the word `read` does not give `s`.
     """
     rights: frozenset[str] = frozenset()
     for part in text.replace(",", " ").split():
-        word = RIGHT_WORDS.get(part.lower())
+        word = "lr" if part.lower() == "read" and not reader_marks_seen else RIGHT_WORDS.get(part.lower())
         if word is None and len(set(part)) < len(part):
             raise ValueError(f"{part!a}: rights are the letters {LETTERS}, or one of {', '.join(RIGHT_WORDS)}")
         try:
@@ -108,3 +109,9 @@ def get_settable_flags(rights: Rights) -> int:
     if "w" in rights:
         bits |= flags.SYSTEM_MASK & ~(flags.SEEN | flags.DELETED)
     return bits
+
+
+def check_right_words(text: str) -> str:
+    """Return a text for `parse_right_words`, with letters in their usual order. Raises as that function."""
+    rights = parse_right_words(text)
+    return text.lower().strip() if rights != parse_right_words(text, reader_marks_seen=False) else format_rights(rights)

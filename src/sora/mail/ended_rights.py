@@ -1,16 +1,25 @@
 """What a leaving has ended for good, for its summary and its audit record."""
 
 from collections.abc import Awaitable, Callable
-from typing import Any
+from typing import Any, Final
 
 import attrs
 
+from sora.core.access_kinds import AccessDirection, AccessKind
 from sora.core.address import format_names
 from sora.core.ids import AccountId
-from sora.core.rights import format_rights
-from sora.storage.interfaces.accounts import AccountRow, CredentialKind
+from sora.mail.access.entries import select_entries
+from sora.mail.access.listing import AccessListing
+from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.audit_trail import AuditEvent, RecordedOperation
 from sora.storage.interfaces.mail_store import AccountTransaction
+
+_PERSONAL_KINDS: Final = (
+    AccessKind.APP_PASSWORD,
+    AccessKind.FORWARD,
+    AccessKind.SCRIPT,
+    *(kind for kind in AccessKind if kind.rules.direction is AccessDirection.REACH),
+)
 
 
 @attrs.frozen
@@ -87,26 +96,29 @@ async def track_ended_rights(
 async def _read_rights(
     store: AccountTransaction, row: AccountRow, may_name: Callable[[AccountId, str], bool]
 ) -> PersonalRights:
-    credentials = await store.credentials.list_credentials(row.id)
-    forward = await store.accounts.find_forward(row.id)
-    lists = await store.accounts.list_forwards_to(row.permanent_id)
-    sending = [
-        one for one in await store.sending_rights.list_received_rights(row.id) if may_name(one.owner, one.owner_address)
-    ]
-    teams = dict.fromkeys(one.owner_address for one in sending if one.is_member)
-    administrator = await store.administrators.find(row.id)
+    entries = await AccessListing(store=store, account=row, may_name=may_name).list_entries(_PERSONAL_KINDS)
+
+    def list_names(kind: AccessKind) -> tuple[str, ...]:
+        return tuple(entry.name for entry in select_entries(entries, kind))
+
+    def list_addresses(kind: AccessKind) -> tuple[str, ...]:
+        return tuple(address for entry in select_entries(entries, kind) for address in entry.addresses)
+
+    teams = list_names(AccessKind.TEAM)
     return PersonalRights(
-        app_passwords=tuple(one.id for one in credentials if one.kind is CredentialKind.APP),
-        forwarded_to=() if forward is None else tuple(target.address for target in forward.targets),
-        filters=tuple(one.name for one in await store.scripts.list_script_rows(row.id)),
-        lists=tuple(one.address for one in lists if may_name(one.account, one.address)),
-        groups=tuple(name for name in await store.grants.list_memberships(row.id) if may_name(row.id, name)),
-        teams=tuple(teams),
-        sent_as=tuple(dict.fromkeys(one.owner_address for one in sending if not one.is_member)),
+        app_passwords=tuple(int(entry.id) for entry in select_entries(entries, AccessKind.APP_PASSWORD)),
+        forwarded_to=list_addresses(AccessKind.FORWARD),
+        filters=list_names(AccessKind.SCRIPT),
+        lists=list_names(AccessKind.LIST),
+        groups=list_names(AccessKind.GROUP),
+        teams=teams,
+        sent_as=list_names(AccessKind.SEND_AS),
         folders=tuple(
-            FolderRight(one.owner_address, one.mailbox, format_rights(one.grant.rights))
-            for one in await store.grants.list_received_shares(row.id)
-            if not one.grant.negative and one.owner_address not in teams and may_name(one.owner, one.owner_address)
+            FolderRight(entry.name, folder.name, folder.rights)
+            for entry in select_entries(entries, AccessKind.FOLDERS)
+            if entry.name not in teams
+            for folder in entry.folders
+            if folder.is_direct
         ),
-        administered=() if administrator is None else administrator.domains or ("*",),
+        administered=list_addresses(AccessKind.ADMINISTRATION),
     )

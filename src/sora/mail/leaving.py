@@ -15,6 +15,7 @@ import attrs
 from sora.core.account_states import AccountKind, AccountState
 from sora.core.errors import Impossible
 from sora.core.ids import AccountId
+from sora.mail.filtering.running_scripts import set_script_aside
 from sora.sieve.parse import ScriptInvalid, ScriptText, decode_script, parse_script
 from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.mail_store import AccountTransaction
@@ -22,8 +23,6 @@ from sora.storage.interfaces.scripts import ScriptRow, ScriptStore
 
 _SENDING_COMMANDS: Final = re.compile("redirect|notify", re.IGNORECASE)
 _RETIRED_SUFFIX: Final = " (before leaving)"
-_KEPT_NAME_MAX: Final = 100
-"""Characters of a script's name that its new name keeps."""
 
 
 async def let_account_leave(store: AccountTransaction, row: AccountRow, *, refuses_mail: bool = False) -> None:
@@ -67,15 +66,10 @@ async def list_sending_scripts(scripts: ScriptStore, account: AccountId) -> list
 
 async def _retire_sending_scripts(scripts: ScriptStore, account: AccountId) -> None:
     """Deactivate the scripts that can send mail on, and rename them: a mailbox or a script may name an inactive one."""
-    names = {row.name for row in await scripts.list_script_rows(account)}
     for row in await list_sending_scripts(scripts, account):
         if row.active:
             await scripts.activate(account, None)
-        name = row.name.removesuffix(_RETIRED_SUFFIX)[:_KEPT_NAME_MAX]
-        while name + _RETIRED_SUFFIX in names:
-            name += "+"
-        names.add(name + _RETIRED_SUFFIX)
-        await scripts.rename(account, row.name, name + _RETIRED_SUFFIX)
+        await set_script_aside(scripts, account, row.name, _RETIRED_SUFFIX)
 
 
 def _can_send_mail(script: bytes) -> bool:

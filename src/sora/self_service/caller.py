@@ -1,6 +1,6 @@
 """The users who call over HTTP, and the services that work for them."""
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, Final, Protocol, TypeVar
 
@@ -14,7 +14,7 @@ from sora.auth.sign_in_gate import SignInGate
 from sora.auth.tokens import TokenRefused
 from sora.core.bounded_cache import BoundedCache
 from sora.core.errors import AuthenticationFailed
-from sora.core.ids import AccountId, MailboxId
+from sora.core.ids import AccountId, MailboxId, PermanentId
 from sora.mail.delivery.forwards import ForwardRules
 from sora.mail.filtering.compiled_scripts import ScriptUseCases
 from sora.mail.mailbox.mailboxes import MailboxUseCases
@@ -29,12 +29,13 @@ from sora.mail.selected.mailbox_state_cache import MailboxStateCache
 from sora.mail.selected.message_changer import MessageChanger
 from sora.mail.storing.append import Appender
 from sora.self_service.client_presence import ClientPresence
+from sora.self_service.connections import OpenConnections
 from sora.storage.interfaces.accounts import AccountStore
 from sora.storage.interfaces.api_keys import ApiKeyStore
-from sora.storage.interfaces.audit_trail import AuditTrail
+from sora.storage.interfaces.audit_trail import AuditTrail, make_change_event
 from sora.storage.interfaces.credentials import CredentialStore
 from sora.storage.interfaces.domains import DomainLinkStore
-from sora.storage.interfaces.mail_store import MailboxStore, MessageStore
+from sora.storage.interfaces.mail_store import MailboxStore, MailStore, MessageStore
 from sora.storage.interfaces.model import Actor
 from sora.storage.interfaces.quotas import QuotaStore
 from sora.storage.interfaces.vacations import VacationStore
@@ -58,6 +59,8 @@ class UserEventListener(Protocol):
 
     address: str
     """The account's primary address."""
+    permanent_id: PermanentId
+    is_master: bool
     peer: str
     session: str
 
@@ -119,6 +122,9 @@ class UserServices(MailReadingServices):
     forward_rules: ForwardRules = attrs.Factory(ForwardRules)
     has_relay: bool
     """Whether the server can send mail."""
+    account_store: MailStore
+    """For the list of access, which reads nearly all parts of an account."""
+    find_connections: Callable[[TokenHolder], Awaitable[OpenConnections]]
     accounts: AccountStore
     domains: DomainLinkStore
     credentials: CredentialStore
@@ -184,7 +190,13 @@ class SignedInCaller(AnonymousCaller):
     def actor(self) -> Actor:
         """The caller, as changes of mailboxes and messages record it."""
         master = self.holder.master_sign_in
-        return Actor(self.account, self.address if master is None else master.actor, "http", self.holder.session)
+        return Actor(
+            self.account, self.address if master is None else master.actor, "http", self.holder.session, self.peer
+        )
+
+    def record_change(self, action: str, detail: str = "") -> None:
+        """Put a change of the account's access into the audit log. `detail` has names and addresses only."""
+        self.services.audit_trail.record_event(make_change_event(action, self.actor, detail))
 
     async def confirm_sign_in(self) -> None:
         """Raise `AuthenticationFailed` if the sign-in has ended since it was checked. Whatever lasts calls this."""

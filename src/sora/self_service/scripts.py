@@ -9,6 +9,7 @@ from sora.rest.value_kinds import text
 
 if TYPE_CHECKING:
     from sora.mail.filtering.compiled_scripts import ScriptUseCases
+    from sora.storage.interfaces.model import Actor
 
 MEDIA_TYPE: Final = "application/sieve"
 SCRIPT_NAME: Final = text(
@@ -26,10 +27,16 @@ class CheckedScript:
 
 
 async def store_script(
-    scripts: "ScriptUseCases", account: AccountId, name: str, script: bytes, *, activate: bool
+    scripts: "ScriptUseCases",
+    account: AccountId,
+    name: str,
+    script: bytes,
+    *,
+    activate: bool,
+    by: "Actor | None" = None,
 ) -> CheckedScript:
     """Check and store a script, and perhaps activate it. Raises the errors of `ScriptUseCases.put_script`."""
-    report = await scripts.put_script(account, name, script)
+    report = await scripts.put_script(account, name, script, by=by)
     if activate:
-        await scripts.activate(account, name)
+        await scripts.activate(account, name, by=by)
     return CheckedScript(report.warnings)

@@ -17,6 +17,7 @@ from sora.core.criteria import (
     KeywordCriterion,
     ObjectIdCriterion,
     ObjectIdKind,
+    OrOperator,
     SearchCriteria,
     SearchDateKind,
     SearchField,
@@ -176,7 +177,7 @@ async def _find_latest(
 
 def _make_criteria(command: SearchFields) -> SearchCriteria | None:
     """Return the search criteria of a command; None without any."""
-    steps: list[Step] = []
+    conditions: list[list[Step]] = []
     for field, search_text in (
         (SearchField.TEXT, command.q),
         (SearchField.FROM, command.from_),
@@ -185,9 +186,12 @@ def _make_criteria(command: SearchFields) -> SearchCriteria | None:
         (SearchField.BODY, command.body),
     ):
         if search_text is not None and field is SearchField.TEXT:
-            steps.append(TextCriterion(field, fold_text(search_text), fuzzy=True))
+            conditions.append([TextCriterion(field, fold_text(search_text), fuzzy=True)])
+        elif search_text is not None and field is SearchField.TO:
+            fields = SearchField.TO, SearchField.CC, SearchField.BCC
+            conditions.append([*(make_reader_criterion(one, search_text) for one in fields), OrOperator(len(fields))])
         elif search_text is not None:
-            steps.append(make_reader_criterion(field, search_text))
+            conditions.append([make_reader_criterion(field, search_text)])
     compared: tuple[tuple[Any, Step], ...] = (
         (command.since, DateCriterion(SearchDateKind.INTERNAL, SearchRelation.SINCE, command.since or date.min)),
         (command.before, DateCriterion(SearchDateKind.INTERNAL, SearchRelation.BEFORE, command.before or date.min)),
@@ -200,5 +204,6 @@ def _make_criteria(command: SearchFields) -> SearchCriteria | None:
         (command.keyword, KeywordCriterion(command.keyword or "")),
         (command.thread, ObjectIdCriterion(ObjectIdKind.THREAD, command.thread)),
     )
-    steps += [step for argument, step in compared if argument is not None]
-    return SearchCriteria((*steps, AndOperator(len(steps)))) if steps else None
+    conditions += [[step] for argument, step in compared if argument is not None]
+    steps = [step for condition in conditions for step in condition]
+    return SearchCriteria((*steps, AndOperator(len(conditions)))) if steps else None

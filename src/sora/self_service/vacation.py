@@ -29,3 +29,4 @@ async def store_vacation(user: "SignedInCaller", vacation: VacationRow) -> None:
     """Set the vacation reply. Raises as `check_vacation`."""
     check_vacation(vacation, has_relay=user.services.has_relay)
     await user.services.vacations.set_vacation(user.account, vacation)
+    user.record_change("set own automatic reply", "on" if vacation.enabled else "off")

@@ -38,6 +38,7 @@ from sora.protocols.managesieve.framer import (
 from sora.protocols.sasl.steps import SaslError
 from sora.sieve.compile import EXTENSIONS
 from sora.sieve.parse import ScriptInvalid
+from sora.storage.interfaces.model import Actor
 
 _ERROR_TEXT_MAX: Final = 900
 """Characters of script errors in an answer, because clients show only a short text."""
@@ -171,12 +172,17 @@ class ManageSieveProtocol(ManageSieveConnectionBase):
 
     # ------------------------------------------------------------ scripts
 
+    def _make_actor(self, user: SignedIn) -> Actor:
+        return Actor(user.account, user.actor, "managesieve", self.name, self.peer)
+
     async def handle_havespace(self, user: SignedIn, name: bytes, size: int) -> None:
         await self._services.scripts.check_space(user.account, _decode_script_name(name), size)
         self.send(ok("there is room for the script"))
 
     async def handle_putscript(self, user: SignedIn, name: bytes, text: bytes) -> None:
-        report = await self._services.scripts.put_script(user.account, _decode_script_name(name), text)
+        report = await self._services.scripts.put_script(
+            user.account, _decode_script_name(name), text, by=self._make_actor(user)
+        )
         SCRIPTS_STORED.inc()
         self.send(_format_success("stored", report.warnings))
 
@@ -189,7 +195,7 @@ class ManageSieveProtocol(ManageSieveConnectionBase):
         self.send(ok())
 
     async def handle_setactive(self, user: SignedIn, name: bytes) -> None:
-        await self._services.scripts.activate(user.account, _decode_script_name(name))
+        await self._services.scripts.activate(user.account, _decode_script_name(name), by=self._make_actor(user))
         SCRIPTS_ACTIVATED.inc()
         self.send(ok("done"))
 
@@ -198,11 +204,13 @@ class ManageSieveProtocol(ManageSieveConnectionBase):
         self.send(b"{%d}\r\n%b\r\n" % (len(text), text) + ok())
 
     async def handle_deletescript(self, user: SignedIn, name: bytes) -> None:
-        await self._services.scripts.delete(user.account, _decode_script_name(name))
+        await self._services.scripts.delete(user.account, _decode_script_name(name), by=self._make_actor(user))
         self.send(ok("deleted"))
 
     async def handle_renamescript(self, user: SignedIn, old: bytes, new: bytes) -> None:
-        await self._services.scripts.rename(user.account, _decode_script_name(old), _decode_script_name(new))
+        await self._services.scripts.rename(
+            user.account, _decode_script_name(old), _decode_script_name(new), by=self._make_actor(user)
+        )
         self.send(ok("renamed"))
 
 

@@ -55,6 +55,10 @@ class OperatedNode:
             stop_sora(self._process)
             self._process = None
 
+    def send_signal(self, number: int) -> None:
+        assert self._process is not None
+        self._process.send_signal(number)
+
     def wait_for(self, condition: Callable[[], Any], what: str) -> Any:
         return wait_until(condition, what, timeout=120, details=self.log.read_text)
 

@@ -298,7 +298,7 @@ class ListTests(FolderTests):
             user.browser.write("tea")
             user.wait("document.querySelector('.sharing .found button')")
             user.browser.press("Enter")
-            wait_for_rights("lrs")
+            wait_for_rights("lr")
             level = "document.querySelector('.sharing select')"
             user.wait(f"{level}.value === 'read' && !document.querySelector('.sharing input').value")
             user.browser.run(f"{level}.value = 'edit'; {level}.dispatchEvent(new Event('change'))")

@@ -61,7 +61,9 @@ class ManageSieveCase(SynchronousTestCase):
                 max_connections=4,
                 trusted_networks=PROXIES,
             ),
-            scripts=ScriptUseCases(store.scripts, ScriptPrograms(store.scripts), max_script_size=5_000, max_scripts=2),
+            scripts=ScriptUseCases(
+                store.scripts, ScriptPrograms(store.scripts), store.audit_trail, max_script_size=5_000, max_scripts=2
+            ),
         )
         self.factory = ManageSieveFactory(self.services)
         self.protocol, self.transport = self.connect()

@@ -11,6 +11,7 @@ from sora.admin.commands.accounts import warn_of_refused_domains
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import domain_callback, new_address_callback
 from sora.admin.terminal import json_option, print_json, print_note, print_rows, print_text
+from sora.administration.operations.access import SendingScript, list_sending_scripts
 from sora.administration.operations.accounts import get_account
 from sora.administration.operations.forwards import (
     CheckedForward,
@@ -271,12 +272,17 @@ def end_forward(invocation: Invocation, *, email: str) -> None:
 @json_option
 @pass_invocation
 def list_all(invocation: Invocation, *, domain: str | None, as_json: bool) -> None:
-    """List forwards and lists.
+    """List forwards and lists, and the users' scripts that pass mail on.
 
-    With --json one object a line.
+    With --json one object a line, for forwards and lists only.
     """
+
+    async def work(api: OperationCaller) -> tuple[list[ReviewedForward], list[SendingScript]]:
+        return await read_all_forwards(api, domain), [] if as_json else await _read_sending_scripts(api, domain)
+
+    rows, scripts = invocation.run_with_api(work)
     print_rows(
-        invocation.run_with_api(lambda api: read_all_forwards(api, domain)),
+        rows,
         ("address", "kind", "targets"),
         lambda forward: (
             forward.email,
@@ -285,3 +291,15 @@ def list_all(invocation: Invocation, *, domain: str | None, as_json: bool) -> No
         ),
         as_json=as_json,
     )
+    for script in scripts:
+        print_text(f"{script.email}: its script {script.name} sends to {', '.join(script.recipients)}")
+
+
+async def _read_sending_scripts(api: OperationCaller, domain: str | None) -> list[SendingScript]:
+    scripts: list[SendingScript] = []
+    after: str | None = ""
+    while after is not None:
+        page = await api(list_sending_scripts, after=after, **({"domain": domain} if domain else {}))
+        scripts += page.scripts
+        after = page.next_after
+    return scripts

@@ -12,17 +12,16 @@ from sora.administration.parameters import ADDRESS, PAGE_SIZE_DEFAULT, OneAccoun
 from sora.auth.usable_credentials import PROTOCOLS
 from sora.core.errors import SoraError, Temporary
 from sora.core.process_requests import (
-    ASK_OTHER_NODES,
     CONNECTIONS_COUNT,
     CONNECTIONS_KICK,
     CONNECTIONS_LIST,
     A,
     ConnectionFilter,
-    NodeQuestion,
     ProcessRequest,
 )
 from sora.rest.operation import NoParameters, OperationList, RequiredMembers, body, query
 from sora.rest.value_kinds import AuditRule, RequestValueKind, integer, text
+from sora.self_service.connections import ask_all_nodes
 
 OPERATIONS = OperationList()
 
@@ -84,18 +83,10 @@ async def _ask_all_nodes(
     caller: AdministrationCaller, request: ProcessRequest[ConnectionFilter, A | None], filters: ConnectionFilter
 ) -> tuple[list[tuple[str, A]], list[str]]:
     """Return the answer of each worker with its node, and the nodes of which an answer is missing."""
-    own_answers = await caller.services.ask_processes(request, filters)
-    by_node: dict[str, list[A | None]] = {"": own_answers}
-    if caller.services.configured.features.get("cluster"):
-        # Several plugins of one host are several nodes, and `own_answers` has them all.
-        local = await caller.services.ask_processes(
-            ASK_OTHER_NODES, NodeQuestion(request=request.make_message(filters))
-        )
-        local_names = [reply["node"] for reply in local]
-        by_node = {local_names[0]: own_answers}
-        by_node |= {name: answers or [None] for name, answers in local[0]["others"].items() if name not in local_names}
-    given = [(node, answer) for node, answers in by_node.items() for answer in answers if answer is not None]
-    return given, sorted(node or caller.services.hostname for node, answers in by_node.items() if None in answers)
+    services = caller.services
+    has_cluster = services.configured.features.get("cluster", False)
+    given, missing = await ask_all_nodes(services.ask_processes, request, filters, has_cluster=has_cluster)
+    return given, sorted(node or services.hostname for node in missing)
 
 
 async def _find_main_address(caller: AdministrationCaller, email: str | None) -> str | None:
@@ -111,7 +102,11 @@ async def list_connections(caller: AdministrationCaller, command: ListConnection
     name = await _find_main_address(caller, command.email)
     filters = _make_filters(caller, name=name, protocol=command.protocol, network=command.address)
     answers, missing = await _ask_all_nodes(caller, CONNECTIONS_LIST, filters)
-    rows = [Connection(**row, node=node) for node, answer in answers for row in answer["connections"]]
+    rows = [
+        Connection(row["email"], row["protocol"], row["peer"], row["session"], node)
+        for node, answer in answers
+        for row in answer["connections"]
+    ]
     # A proxy and its backend know one client's connection under the same session.
     served = {row.session for row in rows if not row.protocol.endswith("_proxy")}
     connections = [row for row in rows if not (row.protocol.endswith("_proxy") and row.session in served)]

@@ -1,7 +1,5 @@
 """Operations on groups, which can be granted rights, and on mailboxes that belong to a domain."""
 
-# ruff: noqa: RUF009  the calls declare attrs fields
-
 from collections.abc import Collection
 from contextlib import suppress
 from http import HTTPStatus
@@ -11,12 +9,12 @@ import attrs
 from sora.administration.caller import AdministrationCaller
 from sora.administration.cells import list_all_groups, list_domain_services, list_group_parts
 from sora.administration.group_members import GroupChange, plan_group_changes
-from sora.administration.operations.mailboxes import NAME, RIGHTS, Mailbox, make_mailbox_answer
+from sora.administration.operations.mailboxes import NAME, RIGHTS, Mailbox, make_mailbox_answer, parse_given_rights
 from sora.administration.operations.quotas import OneDomain
 from sora.administration.parameters import ADDRESS, ADDRESS_PATTERN, DOMAIN, make_address_parser
 from sora.core.account_name import normalize_account_name
 from sora.core.errors import AccountExists, Impossible, NoSuchAccount
-from sora.core.rights import ALL_RIGHTS, Rights
+from sora.core.rights import LETTERS
 from sora.mail.mailbox.mailbox_rules import validate_mailbox_name
 from sora.rest.operation import OperationList, body, path, query
 from sora.rest.value_kinds import AuditRule, ValueRole, list_of, text, without_length
@@ -227,7 +225,7 @@ class CreateShared:
     domain: str = path(DOMAIN, "The domain.", role=ValueRole.CLAIMED_DOMAIN)
     name: str = body(NAME, "The name; `/` separates levels. Missing parents are created.")
     email: str | None = body(ADDRESS, "An account of the domain that gets rights in the mailbox.", None)
-    rights: Rights = body(RIGHTS, "The rights of that account.", ALL_RIGHTS)
+    rights: str = body(RIGHTS, "The rights of that account.", LETTERS)
 
 
 @OPERATIONS.add("POST", "/domains/{domain}/mailboxes", status=HTTPStatus.CREATED, also_recorded_as=("shared create",))
@@ -245,6 +243,6 @@ async def create_shared_mailbox(caller: AdministrationCaller, command: CreateSha
         creator = row.id
     store = caller.services.store
     name = validate_mailbox_name(command.name)
-    await store.grants.create_domain_mailbox(command.domain, name, command.rights, creator)
+    await store.grants.create_domain_mailbox(command.domain, name, parse_given_rights(caller, command.rights), creator)
     owner = await store.accounts.read_account(f"{DOMAIN_OWNER_NAME}@{command.domain}")
     return make_mailbox_answer(await caller.services.mailboxes.find(owner.id, name))

@@ -1,15 +1,23 @@
 """Operations on the mailboxes of accounts and on their access control lists (RFC 4314)."""
 
-# ruff: noqa: RUF009  the calls declare attrs fields
-
 from http import HTTPStatus
+from typing import TYPE_CHECKING
 
 import attrs
 
 from sora.administration.caller import AdministrationCaller
 from sora.administration.parameters import ADDRESS, ADDRESS_PATTERN, OneAccount, make_address_parser
+from sora.core.address import format_names
 from sora.core.ids import AccountId, MailboxId
-from sora.core.rights import LETTERS, NO_RIGHTS, RIGHT_WORDS, Rights, RightsEdit, format_rights, parse_right_words
+from sora.core.rights import (
+    LETTERS,
+    RIGHT_WORDS,
+    Rights,
+    RightsEdit,
+    check_right_words,
+    format_rights,
+    parse_right_words,
+)
 from sora.rest.json_values import make_answer
 from sora.rest.operation import OperationList, body, path, query
 from sora.rest.value_kinds import BOOLEAN, AuditRule, text, without_length
@@ -21,6 +29,9 @@ from sora.self_service.mailboxes import (
 )
 from sora.storage.interfaces.grants import ANYONE, parse_identifier
 from sora.storage.interfaces.model import MailboxRow
+
+if TYPE_CHECKING:
+    from sora.storage.interfaces.mail_store import AccountTransaction
 
 OPERATIONS = OperationList()
 
@@ -150,7 +161,7 @@ IDENTIFIER = without_length(
 RIGHTS = text(
     1,
     100,
-    check=parse_right_words,
+    check=check_right_words,
     anyOf=[{"enum": list(RIGHT_WORDS)}, {"pattern": f"^{'?'.join(LETTERS)}?$"}],
     examples=["lrs"],
     audit=AuditRule.VALUE,
@@ -180,6 +191,29 @@ async def _read_access_list(caller: AdministrationCaller, mailbox: MailboxId) ->
     )
 
 
+def parse_given_rights(caller: AdministrationCaller, rights: str) -> Rights:
+    """Return the rights that a share gets. At the level `read`, its user must not change the owner's read marks."""
+    return parse_right_words(rights, reader_marks_seen=caller.services.configured.features.get("seen_per_user", False))
+
+
+async def set_rights(
+    caller: AdministrationCaller,
+    store: "AccountTransaction",
+    mailbox: MailboxId,
+    identifier: str,
+    rights: str,
+    negative: bool = False,
+) -> None:
+    """Replace an identifier's rights in a mailbox and in their inherited copies. Name the subfolders that have more."""
+    given = parse_right_words(rights) if negative else parse_given_rights(caller, rights)
+    await store.grants.change_rights(
+        mailbox, identifier, RightsEdit.REPLACE, given, negative=negative, with_copies=True
+    )
+    if not negative and (names := await store.grants.list_wider_subfolders(mailbox, identifier)):
+        extent = "with more rights " if given else ""
+        caller.notices.add(f"these subfolders are still shared {extent}with {identifier}: {format_names(names)}")
+
+
 async def _find_mailbox_id(caller: AdministrationCaller, email: str, name: str) -> MailboxId:
     return (await caller.services.mailboxes.find((await caller.find_account(email)).id, name)).id
 
@@ -193,7 +227,7 @@ async def get_acl(caller: AdministrationCaller, command: OneMailbox) -> AccessLi
 @attrs.frozen
 class Grant(OneMailbox):
     identifier: str = path(IDENTIFIER, "An account of the domain, a group of it, or `anyone`.")
-    rights: Rights = body(RIGHTS, "Letters of RFC 4314, such as `lrs`, or a word such as `read`.")
+    rights: str = body(RIGHTS, "Letters of RFC 4314, such as `lrs`, or a word such as `read`.")
     negative: bool = body(BOOLEAN, "Deny these rights, even if other entries grant them.", False)
 
 
@@ -205,10 +239,7 @@ class Grant(OneMailbox):
 async def grant_rights(caller: AdministrationCaller, command: Grant) -> AccessList:
     """Set the rights of a user or group."""
     mailbox = await _find_mailbox_id(caller, command.email, command.mailbox)
-    grants = caller.services.store.grants
-    await grants.change_rights(
-        mailbox, command.identifier, RightsEdit.REPLACE, command.rights, negative=command.negative
-    )
+    await set_rights(caller, caller.services.store, mailbox, command.identifier, command.rights, command.negative)
     return await _read_access_list(caller, mailbox)
 
 
@@ -226,8 +257,7 @@ class Revoke(OneMailbox):
 async def revoke_rights(caller: AdministrationCaller, command: Revoke) -> AccessList:
     """Remove a user or group from the access control list."""
     mailbox = await _find_mailbox_id(caller, command.email, command.mailbox)
-    grants = caller.services.store.grants
-    await grants.change_rights(mailbox, command.identifier, RightsEdit.REPLACE, frozenset(), negative=command.negative)
+    await set_rights(caller, caller.services.store, mailbox, command.identifier, "", command.negative)
     return await _read_access_list(caller, mailbox)
 
 
@@ -271,7 +301,7 @@ class GrantAcl:
     owner: str = body(ADDRESS, "The owner's address.")
     mailbox: str = body(NAME, "The mailbox's name.")
     identifier: str = body(IDENTIFIER, "An account of the domain, a group of it, or `anyone`.")
-    rights: Rights = body(RIGHTS, "Letters of RFC 4314, such as `lrs`, or a word such as `read`.")
+    rights: str = body(RIGHTS, "Letters of RFC 4314, such as `lrs`, or a word such as `read`.")
 
 
 @OPERATIONS.add("POST", "/mailboxes/acl/grant")
@@ -279,9 +309,7 @@ async def grant_acl(caller: AdministrationCaller, command: GrantAcl) -> Acl:
     """Set the rights of a user or group."""
     owner = await caller.find_account(command.owner)
     mailbox = await caller.services.mailboxes.find(owner.id, command.mailbox)
-    await caller.services.store.grants.change_rights(
-        mailbox.id, command.identifier, RightsEdit.REPLACE, command.rights, negative=False
-    )
+    await set_rights(caller, caller.services.store, mailbox.id, command.identifier, command.rights)
     return await show_acl(caller, AskAcl(owner=command.owner, mailbox=command.mailbox))
 
 
@@ -295,5 +323,5 @@ class RevokeAcl:
 @OPERATIONS.add("POST", "/mailboxes/acl/revoke")
 async def revoke_acl(caller: AdministrationCaller, command: RevokeAcl) -> Acl:
     """Remove a user or group from the access control list."""
-    nothing = GrantAcl(owner=command.owner, mailbox=command.mailbox, identifier=command.identifier, rights=NO_RIGHTS)
+    nothing = GrantAcl(owner=command.owner, mailbox=command.mailbox, identifier=command.identifier, rights="")
     return await grant_acl(caller, nothing)

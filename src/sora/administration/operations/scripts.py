@@ -6,6 +6,8 @@ import attrs
 
 from sora.administration.caller import AdministrationCaller
 from sora.administration.parameters import OneAccount
+from sora.core.address import format_names
+from sora.core.ids import AccountId
 from sora.rest.json_values import make_answer
 from sora.rest.operation import OperationList, path, query, raw_body
 from sora.rest.value_kinds import BOOLEAN
@@ -65,7 +67,24 @@ class PutScript(OneScript):
 async def put_script(caller: AdministrationCaller, command: PutScript) -> CheckedScript:
     """Check and store a script. Errors have line and column."""
     row = await caller.find_account(command.email, personal=True)
-    return await store_script(caller.services.scripts, row.id, command.name, command.script, activate=command.activate)
+    scripts = caller.services.scripts
+    running = await _list_running_scripts(caller, row.id) if command.activate else set()
+    checked = await store_script(scripts, row.id, command.name, command.script, activate=command.activate)
+    await _name_stopped_scripts(caller, row.id, running)
+    return checked
+
+
+async def _list_running_scripts(caller: AdministrationCaller, account: AccountId) -> set[str]:
+    uses = await caller.services.scripts.inspector.inspect_scripts(caller.services.store, account)
+    return {use.row.name for use in uses if use.effects is not None}
+
+
+async def _name_stopped_scripts(caller: AdministrationCaller, account: AccountId, running: set[str]) -> None:
+    """Give a notice of those of the `running` scripts that another active one has just replaced."""
+    if stopped := running and running - await _list_running_scripts(caller, account):
+        caller.notices.add(
+            f"the user's rules in {format_names(stopped)} no longer run: to keep them, `include` them in the new script"
+        )
 
 
 @OPERATIONS.add("DELETE", "/accounts/{email}/scripts/{name}", also_recorded_as=("sieve delete",))
@@ -79,7 +98,9 @@ async def delete_script(caller: AdministrationCaller, command: OneScript) -> Non
 async def activate_script(caller: AdministrationCaller, command: OneScript) -> None:
     """Activate a script in place of the active one."""
     row = await caller.find_account(command.email, personal=True)
+    running = await _list_running_scripts(caller, row.id)
     await caller.services.scripts.activate(row.id, command.name)
+    await _name_stopped_scripts(caller, row.id, running)
 
 
 @OPERATIONS.add("DELETE", "/accounts/{email}/active-script", also_recorded_as=("sieve deactivate",))

@@ -43,6 +43,8 @@ async def find_messages(caller: AdministrationCaller, command: SearchAccount) ->
     from sora.self_service.caller import MailReadingServices
 
     account = await caller.find_account(command.email)
+    if account.held_since is not None and caller.is_provider:
+        caller.notices.add("deleted mail is not searched; the account is on hold, so `export-maildir` has it")
     services, store = caller.services, caller.services.store
     mailbox_states = MailboxStateCache(store.mailboxes, store.feed)
     # Only the account's own mailboxes are searched.

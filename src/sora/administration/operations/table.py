@@ -7,6 +7,7 @@ from typing import Final
 from sora.administration.audit_details import require_audit_rules
 from sora.administration.caller import AdministrationCaller
 from sora.administration.operations import (
+    access,
     account_tables,
     accounts,
     activity,
@@ -61,6 +62,7 @@ OPERATIONS: Final = OperationList(
         *profiles.OPERATIONS,
         *profile_changes.OPERATIONS,
         *leaving.OPERATIONS,
+        *access.OPERATIONS,
         *usage.OPERATIONS,
         *credentials.OPERATIONS,
         *second_factors.OPERATIONS,

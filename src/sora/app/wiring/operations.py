@@ -15,12 +15,12 @@ from sora.administration.caller import (
     ConfiguredServer,
     EnabledFeatures,
     OperationStorage,
-    ProcessQuery,
 )
 from sora.app.wiring.forwards import make_forward_rules
 from sora.auth.new_password import make_hasher
 from sora.config.model import Configuration
 from sora.rest.operation import OperationList
+from sora.self_service.connections import ProcessQuery
 from sora.storage.interfaces.api_keys import ApiKey, ApiKeyAccess
 
 if TYPE_CHECKING:
@@ -41,12 +41,16 @@ def find_enabled_features(configuration: Configuration) -> EnabledFeatures:
     auth, relay = configuration.auth, configuration.relay
     features = {
         "auth_cache": auth.cache_ttl != 0,
+        "client_certificates": any(
+            server.tls_verify != "off" and server.type != "lmtp" for server in configuration.list_started_servers()
+        ),
         "cluster": configuration.cluster.enabled,
         "embedded_database": configuration.database is None,
         "local_cache": configuration.local_cache.is_used,
         "oauth": configuration.oauth.issuer is not None,
         "relay": bool(relay.type),
         "s3": configuration.s3 is not None,
+        "seen_per_user": configuration.shared_mailboxes.seen_per_user,
         "shared_mailboxes": configuration.shared_mailboxes.enabled,
         "spam_training": configuration.spam_training.enabled,
     }

@@ -11,6 +11,7 @@ from twisted.python.threadpool import ThreadPool
 
 from sora import __version__, aio
 from sora.app.ended_sign_ins import EndedSignInsCheck
+from sora.app.own_connections import OwnConnectionFinder
 from sora.app.wiring.autoconfig import find_jmap_session
 from sora.app.wiring.listener_group import verifies_for_others
 from sora.app.wiring.proxy_listeners import ProxyListeners
@@ -95,6 +96,9 @@ class MailListeners(ProxyListeners):
         super().__init__(configuration, reactor, sockets=sockets)
         self.services = services
         self._threads = ThreadPool(0, 1, name="hashes")
+        self._own_connections = OwnConnectionFinder(
+            reactor, reactor, configuration.embedded.state, has_cluster=configuration.cluster.enabled
+        )
         self._ended_sign_ins = EndedSignInsCheck(store.accounts, store.masters, self.find_factories, reactor)
         self._unsubscribe = store.feed.subscribe_to_all(self._handle_change, urgency=FeedUrgency.NEVER)
         self._mailbox_states = services.mailbox_states
@@ -258,6 +262,7 @@ class MailListeners(ProxyListeners):
             run_in_thread=partial(aio.run_in_thread, self._reactor, self._threads),
             sending_memory=self._sending_memory,
             event_listeners=self.event_listeners,
+            own_connections=self._own_connections,
         )
 
     def _make_imap_services(self, server: ServerSection) -> ImapServices:

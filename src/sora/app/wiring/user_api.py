@@ -5,6 +5,7 @@ from functools import partial
 
 import attrs
 
+from sora.app.own_connections import OwnConnectionFinder
 from sora.app.wiring.appearance import make_appearance
 from sora.app.wiring.autoconfig import make_autoconfig
 from sora.app.wiring.browser_sign_in import make_browser_sign_in
@@ -50,6 +51,7 @@ def make_user_api(
     run_in_thread: RunInThread,
     sending_memory: SendingMemory,
     event_listeners: set[UserEventListener],
+    own_connections: OwnConnectionFinder,
 ) -> UserApi:
     """Return the user API of a server. `rules` are its throttle rules; all servers share the other keywords."""
     gate = _make_gate(configuration, server, authenticator, rules)
@@ -61,6 +63,7 @@ def make_user_api(
         run_in_thread=run_in_thread,
         sending_memory=sending_memory,
         event_listeners=event_listeners,
+        own_connections=own_connections,
     )
     connection_limits = HttpConnectionLimits(
         server.allowed_hosts or LOOPBACK,
@@ -148,6 +151,7 @@ def _make_user_services(
     run_in_thread: RunInThread,
     sending_memory: SendingMemory,
     event_listeners: set[UserEventListener],
+    own_connections: OwnConnectionFinder,
 ) -> UserServices:
     store, namespaced = process.store, process.namespaced_store
     admin_apis = configuration.list_started_servers(HTTP_API)
@@ -164,6 +168,8 @@ def _make_user_services(
         # Signing in, and passwords
         gate=gate,
         sessions=_make_sessions(process, server),
+        account_store=store,
+        find_connections=own_connections.find_connections,
         accounts=store.accounts,
         credentials=store.credentials,
         credentials_max=configuration.auth.credentials_max,

@@ -25,7 +25,7 @@ from sora.storage.interfaces.annotations import (
 from sora.storage.interfaces.deleted_mail import DELETED_MAIL_OWNER
 from sora.storage.interfaces.mail_store import MailboxStore
 from sora.storage.interfaces.mailbox_events import SCRIPT_ENTRY
-from sora.storage.interfaces.model import MailboxRow
+from sora.storage.interfaces.model import Actor, MailboxRow
 
 _ENTRY = re.compile(r"/(?:private|shared)(?:/[^\x00-\x1f\x7f-\U0010ffff*%/]+)*\Z")
 _USER_RIGHTS: Final = frozenset("rswip")
@@ -121,7 +121,9 @@ class MetadataUseCases:
             }
         return values_by_mailbox
 
-    async def write(self, account: AccountId, mailbox: str, values: Mapping[str, bytes | None]) -> None:
+    async def write(
+        self, account: AccountId, mailbox: str, values: Mapping[str, bytes | None], *, by: Actor | None = None
+    ) -> None:
         """Set entries of a mailbox, or of the server if `mailbox` is empty, all or none.
 
         Raises `NoSuchMailbox`, `NotPermitted`, `ValueTooLong`, `TooManyAnnotations`, `EntryInvalid`, and
@@ -151,7 +153,7 @@ class MetadataUseCases:
             raise NotPermitted(DENIED_TEXT)
         if SCRIPT_ENTRY in values and "a" not in access.rights:
             raise NotPermitted("setting a script needs the right a, because scripts act for the mailbox's owner")
-        await self._annotations.write(access.mailbox, account, values)
+        await self._annotations.write(access.mailbox, account, values, by=by)
         if SCRIPT_ENTRY in values and self._event_recorder is not None:
             await self._event_recorder.reload_mailbox(access.mailbox)
 

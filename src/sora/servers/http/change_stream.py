@@ -1,7 +1,7 @@
 """The common part of event streams and WebSockets, which report the changes of an account."""
 
 from collections.abc import Callable, Iterable
-from typing import Self
+from typing import Final, Self
 
 from sora import aio
 from sora.auth.login import SignedIn
@@ -9,6 +9,9 @@ from sora.core.events import AccountFeedEvent, FeedEvent
 from sora.core.ids import MailboxId
 from sora.self_service.caller import SignedInCaller
 from sora.storage.interfaces.mail_store import ChangeFeed
+
+_EXPIRY_MARGIN: Final = 1.0
+"""Seconds after its expiry at which a sign-in is checked, and checked again if the database's clock is late."""
 
 
 class FeedSubscriptions:
@@ -42,6 +45,8 @@ class FollowingClient:
         self._connected_at = user.services.clock.seconds()
         self.account = user.account
         self.address = user.address
+        self.permanent_id = user.holder.permanent_id
+        self.is_master = user.is_master
         self.peer = user.peer
         self.session = user.holder.session
         self.is_ended = False
@@ -85,7 +90,10 @@ class FollowingClient:
         self.wake()
 
     async def wait_until_woken(self, seconds: float) -> bool:
-        """Wait for `wake`, and return False if it is not called within some seconds."""
+        """Wait for `wake`, and return False if it is not called within some seconds, or before the sign-in expires."""
+        holder = self._user.holder
+        remaining = min(holder.expires_at, holder.password_expires_at) - self._services.now()
+        seconds = min(seconds, max(remaining, 0.0) + _EXPIRY_MARGIN)
         try:
             await aio.timeout(self._wake_signal.wait(), seconds, self._services.clock, TimeoutError)
         except TimeoutError:

@@ -39,3 +39,11 @@ async def end_sign_in(user: SignedInCaller, id: str) -> None:
         check_may_end_others(user)
     if not await user.services.sessions.end_session(user.account, id):
         raise RequestProblem(HTTPStatus.NOT_FOUND, "there is no sign-in with this id")
+
+
+async def end_other_sign_ins(user: SignedInCaller) -> None:
+    """End all sessions of the account except the user's, and close its connections. Raises `NotPermitted`."""
+    check_may_end_others(user)
+    await user.services.accounts.disconnect(user.account, kept_session=user.holder.session)
+    user.services.sessions.forget_account(user.account)
+    user.record_change("sign out others")

@@ -43,7 +43,7 @@ async def _change_rights(
     if identifier == administered.owner_address:
         raise CommandRefused("the owner's rights cannot be changed: the owner always has all rights", b"CANNOT")
     try:
-        by = session.signed_in_user.account
+        by = session.actor
         await session.services.sharing.grant(administered.mailbox, identifier, edit, rights, negative=negative, by=by)
     except AccountElsewhere as error:
         raise CommandRefused(str(error), b"CANNOT") from None

@@ -47,7 +47,7 @@ async def handle_setmetadata(session: ImapSession, command: SetMetadataCommand) 
         raise CommandRefused("an entry is named twice", is_bad=True)
     values = dict(zip(names, (value for _, value in command.values), strict=True))
     try:
-        await session.services.metadata.write(session.signed_in_user.account, command.mailbox, values)
+        await session.services.metadata.write(session.signed_in_user.account, command.mailbox, values, by=session.actor)
     except EntryInvalid as error:
         raise CommandRefused(str(error), is_bad=True) from None
     except ValueTooLong as error:

@@ -7,6 +7,7 @@ import secrets
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
+from urllib.parse import urlsplit
 
 import attrs
 
@@ -205,6 +206,7 @@ async def set_push_subscriptions(context: JmapContext, command: SetPushSubscript
         await store.add(
             owner, new_subscription, count_max=SUBSCRIPTIONS_MAX, hourly_max=web_push.new_subscriptions_per_hour
         )
+        context.user.record_change("add own push subscription", urlsplit(new_subscription.url).hostname or "")
         return {"id": new_subscription.id, "expires": write_moment(new_subscription.expires_at)}
 
     async def update(id: str, patch: dict[str, Any]) -> dict[str, Any] | None:

@@ -351,6 +351,7 @@ class JmapResponder:
             signing_in = gate.authenticator.sign_in(name, password, **sign_in_options)
             entered = await run_while_present(request.client, signing_in)
         gate.authenticator.remember_sign_out(entered)
+        sessions.log_request_sign_in(entered)
         if entered.has_only_inbox:
             await visitor.services.mailboxes.create_default_mailboxes(entered.account)
         return make_request_holder(entered, is_owner=await sessions.has_owner_password(entered))

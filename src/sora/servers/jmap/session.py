@@ -85,6 +85,7 @@ def show_accounts(
             "mayChangePassword": user.services.password_changes,
             "minPasswordLength": user.services.hashing.form_min_length,
             "mayCreateAppPassword": user.holder.is_owner,
+            "hasOwnReadMarks": user.services.sharing.find_seen_reader(user.account) is not None,
             "maySearchColleagues": services.suggestions.enabled,
         },
         SUBMISSION: make_submission_capability(services.sending, limits.max_size_upload),

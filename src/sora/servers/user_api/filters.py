@@ -96,27 +96,32 @@ class PutFilter(OneFilter):
 async def put_filter(user: SignedInCaller, command: PutFilter) -> CheckedScript:
     """Check and store a script. Errors have line and column."""
     return await store_script(
-        user.services.scripts, user.account, command.name, command.script.encode(), activate=command.activate
+        user.services.scripts,
+        user.account,
+        command.name,
+        command.script.encode(),
+        activate=command.activate,
+        by=user.actor,
     )
 
 
 @OPERATIONS.add("DELETE", "/filters/{name}")
 async def delete_filter(user: SignedInCaller, command: OneFilter) -> None:
     """Delete a filter script that is not active."""
-    await user.services.scripts.delete(user.account, command.name)
+    await user.services.scripts.delete(user.account, command.name, by=user.actor)
 
 
 @OPERATIONS.add("POST", "/filters/{name}/activate")
 async def activate_filter(user: SignedInCaller, command: OneFilter) -> None:
     """Activate a script in place of the active one."""
-    await user.services.scripts.activate(user.account, command.name)
+    await user.services.scripts.activate(user.account, command.name, by=user.actor)
 
 
 @OPERATIONS.add("POST", "/filters/{name}/deactivate")
 async def deactivate_filter(user: SignedInCaller, command: OneFilter) -> None:
     """Deactivate a script."""
     if (await _find_script(user, command.name)).active:
-        await user.services.scripts.activate(user.account, "")
+        await user.services.scripts.activate(user.account, "", by=user.actor)
 
 
 @attrs.frozen

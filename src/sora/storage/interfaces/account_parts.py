@@ -11,6 +11,8 @@ from typing import Final
 
 import attrs
 
+from sora.core.access_kinds import AccessKind
+
 
 class PartFate(Enum):
     """What a restore of one account, or a rebuild, does with a part of an account that is gone."""
@@ -31,6 +33,8 @@ class PartRule:
     rebuild: PartFate
     """By `sora-admin import-s3` from a bucket of an earlier release."""
     remark: str = ""
+    access: tuple[AccessKind, ...] = attrs.field(kw_only=True)
+    """The part's entries in the list of access. Empty: it lets nobody in, and no mail out."""
 
 
 _RETURNS: Final = PartFate.RETURNS
@@ -41,44 +45,76 @@ _MADE_AGAIN: Final = PartFate.MADE_AGAIN
 class AccountPart(Enum):
     """The parts of an account. `mail/account_settings.py` has the code for those that return by both ways."""
 
-    ADDRESSES = PartRule("permanent id, addresses, state and backend", _RETURNS, _RETURNS)
-    MAIL = PartRule("mailboxes, messages and subscriptions", _RETURNS, _RETURNS, "With UIDs, flags and POP3 ids.")
-    SCRIPTS = PartRule("filter scripts", _RETURNS, _RETURNS)
-    FORWARD = PartRule("forward or list", _RETURNS, _RETURNS, "The command names members that are not here.")
-    VACATION = PartRule("automatic reply", _RETURNS, _RETURNS)
-    CONTACTS = PartRule("contacts", _RETURNS, _RETURNS)
-    IDENTITIES = PartRule("names and signatures", _RETURNS, _RETURNS)
-    QUOTA = PartRule("quota", _RETURNS, _RETURNS)
-    HOLD = PartRule("legal hold", _RETURNS, _RETURNS)
-    PROVIDER_LINKS = PartRule("links to OpenID providers", _RETURNS, _RETURNS)
+    ADDRESSES = PartRule("permanent id, addresses, state and backend", _RETURNS, _RETURNS, access=())
+    MAIL = PartRule(
+        "mailboxes, messages and subscriptions", _RETURNS, _RETURNS, "With UIDs, flags and POP3 ids.", access=()
+    )
+    SCRIPTS = PartRule("filter scripts", _RETURNS, _RETURNS, access=(AccessKind.SCRIPT,))
+    FORWARD = PartRule(
+        "forward or list",
+        _RETURNS,
+        _RETURNS,
+        "The command names members that are not here.",
+        access=(AccessKind.FORWARD, AccessKind.LIST),
+    )
+    VACATION = PartRule("automatic reply", _RETURNS, _RETURNS, access=(AccessKind.AUTOMATIC_REPLY,))
+    CONTACTS = PartRule("contacts", _RETURNS, _RETURNS, access=())
+    IDENTITIES = PartRule(
+        "names and signatures", _RETURNS, _RETURNS, access=(AccessKind.IDENTITY, AccessKind.SIGNATURE)
+    )
+    QUOTA = PartRule("quota", _RETURNS, _RETURNS, access=())
+    HOLD = PartRule("legal hold", _RETURNS, _RETURNS, access=())
+    PROVIDER_LINKS = PartRule("links to OpenID providers", _RETURNS, _RETURNS, access=(AccessKind.PROVIDER_LINK,))
     DIRECTORY_LINK = PartRule(
         "link to the user directory",
         _RETURNS,
         _RETURNS,
         "From a catalogue, an account that had a second factor stays unlinked, or the password alone would open it.",
+        access=(AccessKind.DIRECTORY_LINK,),
     )
     DOMAIN_RULES = PartRule(
         "the domain's rules for signing in",
         _RETURNS,
         _RETURNS,
         "With `--email`, only if the domain has no other account.",
+        access=(),
     )
-    PASSWORDS = PartRule("passwords", _RETURNS, _LOST, "A catalogue has no secrets.")
-    SECOND_FACTORS = PartRule("second factors", _RETURNS, _LOST)
+    PASSWORDS = PartRule(
+        "passwords",
+        _RETURNS,
+        _LOST,
+        "A catalogue has no secrets.",
+        access=(AccessKind.PASSWORD, AccessKind.APP_PASSWORD),
+    )
+    SECOND_FACTORS = PartRule("second factors", _RETURNS, _LOST, access=(AccessKind.SECOND_FACTOR,))
     RIGHTS = PartRule(
-        "rights in shared mailboxes, teams and rights to send", _LOST, _LOST, "They may have been withdrawn since."
+        "rights in shared mailboxes, teams and rights to send",
+        _LOST,
+        _LOST,
+        "They may have been withdrawn since.",
+        access=(AccessKind.SHARE, AccessKind.SENDER, AccessKind.TEAM, AccessKind.SEND_AS, AccessKind.FOLDERS),
     )
-    GROUPS = PartRule("groups", _LOST, _LOST, "The sync restores those of a user directory.")
-    ADMINISTRATION = PartRule("rights of administrators", _LOST, _LOST)
-    DELETED_MAIL = PartRule("deleted mail", _LOST, _LOST, "It returns with the later mail.")
-    OUTGOING_MAIL = PartRule("waiting and scheduled mail", _LOST, _LOST, "It may have been sent since.")
-    ANNOTATIONS = PartRule("annotations and private read marks", _LOST, _LOST)
-    SIGN_INS = PartRule("sign-ins, push subscriptions and uploads", _MADE_AGAIN, _MADE_AGAIN)
+    GROUPS = PartRule(
+        "groups", _LOST, _LOST, "The sync restores those of a user directory.", access=(AccessKind.GROUP,)
+    )
+    ADMINISTRATION = PartRule("rights of administrators", _LOST, _LOST, access=(AccessKind.ADMINISTRATION,))
+    DELETED_MAIL = PartRule("deleted mail", _LOST, _LOST, "It returns with the later mail.", access=())
+    OUTGOING_MAIL = PartRule(
+        "waiting and scheduled mail", _LOST, _LOST, "It may have been sent since.", access=(AccessKind.WAITING_MAIL,)
+    )
+    ANNOTATIONS = PartRule("annotations and private read marks", _LOST, _LOST, access=(AccessKind.SCRIPT,))
+    SIGN_INS = PartRule(
+        "sign-ins, push subscriptions and uploads",
+        _MADE_AGAIN,
+        _MADE_AGAIN,
+        access=(AccessKind.SESSION, AccessKind.CONNECTION, AccessKind.PUSH),
+    )
     BOOKKEEPING = PartRule(
         "threads, JMAP ids and states, remembered replies",
         _MADE_AGAIN,
         _MADE_AGAIN,
         "JMAP clients load everything again.",
+        access=(),
     )
 
 

@@ -5,6 +5,7 @@ from enum import Enum
 from typing import TYPE_CHECKING, Final, Protocol
 
 from sora.core.ids import AccountId, MailboxId
+from sora.storage.interfaces.model import Actor
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -51,9 +52,15 @@ class AnnotationStore(Protocol):
         """
 
     def write(
-        self, mailbox: MailboxId | None, reader: AccountId, values: Mapping[str, bytes | None]
+        self,
+        mailbox: MailboxId | None,
+        reader: AccountId,
+        values: Mapping[str, bytes | None],
+        *,
+        by: Actor | None = None,
     ) -> "Deferred[None]":
-        """Set all of the entries or none. The value None removes an entry.
+        """Set all of the entries or none. The value None removes an entry. A change of the mailbox's script `by` a user
+        is put into the audit log.
 
         The mailbox gets a new modseq. The change feed announces the reader's account
         (`core.events.get_account_feed_id`) and, if shared entries changed, the mailbox. Raises `NoSuchMailbox`,

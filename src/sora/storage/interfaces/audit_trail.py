@@ -4,7 +4,7 @@ The stores themselves record deleted and moved messages. All other changes are r
 """
 
 from collections.abc import Mapping, Sequence
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import attrs
@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 
 RUNS_MAX: Final = 50
 """Ranges of UIDs that are listed at most. For more ranges, only the first and last UID are recorded."""
+_DETAIL_MAX: Final = 1_000
+"""Characters that are recorded of what a user has named."""
 UNFINISHED: Final = 102
 """The status of a command that is running, or was killed."""
 PARTLY_DONE: Final = 207
@@ -162,6 +164,21 @@ def format_uids(uids: Sequence[int]) -> str:
     if len(runs) > RUNS_MAX:
         return f"{uids[0]}:{uids[-1]}"
     return ",".join([str(low) if low == high else f"{low}:{high}" for low, high in runs])
+
+
+def make_change_event(action: str, actor: Actor, detail: str, *, mailbox: MailboxId | None = None) -> AuditEvent:
+    """Return the event for a user's change of a way in or out: of a mailbox's owner, or else of the own account."""
+    return AuditEvent(
+        at=datetime.now(UTC),
+        action=action,
+        who=actor.address,
+        protocol=actor.protocol,
+        peer=actor.peer,
+        session=actor.session,
+        account=actor.account if mailbox is None else None,
+        mailbox_id=mailbox,
+        detail=detail[:_DETAIL_MAX],
+    )
 
 
 def make_sign_in_event(use: MasterUse, at: datetime) -> AuditEvent:

@@ -87,6 +87,8 @@ class QueueHold(Enum):
     RESTORE = "a restore cannot tell whether it has left or was cancelled"
     ORGANISATION = "it waits until its organisation is active"
     """The SQL function `set_organisation_terms` makes these messages due."""
+    STOPPED = "an administrator has stopped it"
+    """Such a message stays until it is retried by its id, or deleted."""
 
     @classmethod
     def decode(cls, error: str | None) -> "QueueHold | None":

@@ -11,6 +11,7 @@ from sora.core.ids import MailboxId
 from sora.storage.interfaces.accounts import AccountChangeScope
 from sora.storage.interfaces.audit_trail import AuditEvent
 from sora.storage.interfaces.mail_store import AccountTransaction, TransactionalStore
+from sora.storage.postgres.accounts.access import PostgresAccess
 from sora.storage.postgres.accounts.administration import JUST_TAKEN_TEXT, PostgresAccounts
 from sora.storage.postgres.accounts.administrators import PostgresAdministrators
 from sora.storage.postgres.accounts.credentials import PostgresCredentials
@@ -18,14 +19,20 @@ from sora.storage.postgres.accounts.domains import PostgresDomainLinks
 from sora.storage.postgres.accounts.grants import PostgresGrants
 from sora.storage.postgres.accounts.identities import PostgresIdentities
 from sora.storage.postgres.accounts.lookup import DatabaseLookup
+from sora.storage.postgres.accounts.masters import PostgresMasters
+from sora.storage.postgres.accounts.push_subscriptions import PostgresPushSubscriptions
 from sora.storage.postgres.accounts.quota import PostgresQuotas
 from sora.storage.postgres.accounts.scripts import PostgresScripts
+from sora.storage.postgres.accounts.second_factors import PostgresSecondFactors
 from sora.storage.postgres.accounts.sending_rights import PostgresSendingRights
+from sora.storage.postgres.accounts.sessions import PostgresSessions
+from sora.storage.postgres.accounts.single_sign_on import PostgresSingleSignOn
 from sora.storage.postgres.accounts.vacations import PostgresVacations
 from sora.storage.postgres.audit_trail import PostgresAuditTrail
 from sora.storage.postgres.connection.adapter import Rows
 from sora.storage.postgres.connection.database_client import DatabaseClient, DatabaseTransaction
 from sora.storage.postgres.connection.statement import Parameters, SqlStatement, format_integers
+from sora.storage.postgres.mail.annotations import PostgresAnnotations
 from sora.storage.postgres.mail.mailboxes import PostgresMailboxes
 from sora.storage.postgres.mail.messages import PostgresMessages
 from sora.storage.postgres.sql_store import StoragePolicy
@@ -137,6 +144,13 @@ class AccountsInTransaction(AccountTransaction):
         self.scripts = PostgresScripts(*parts)
         self.vacations = PostgresVacations(*parts)
         self.sending_rights = PostgresSendingRights(*parts)
+        self.access = PostgresAccess(*parts)
+        self.annotations = PostgresAnnotations(*parts)
+        self.masters = PostgresMasters(*parts)
+        self.push_subscriptions = PostgresPushSubscriptions(*parts)
+        self.second_factors = PostgresSecondFactors(*parts)
+        self.sessions = PostgresSessions(*parts)
+        self.single_sign_on = PostgresSingleSignOn(*parts)
 
     async def lock_accounts(self, scope: AccountChangeScope) -> None:
         """Let other changes of the accounts and of their forwards wait for this transaction."""

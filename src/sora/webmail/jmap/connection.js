@@ -33,6 +33,7 @@ const CAPABILITIES = {
   Quota: "urn:ietf:params:jmap:quota",
   SearchSuggestion: "urn:sora:params:jmap:search",
   SignIn: ACCOUNT,
+  Access: ACCOUNT,
   SieveScript: "urn:ietf:params:jmap:sieve",
   VacationResponse: "urn:ietf:params:jmap:vacationresponse",
 };

@@ -9,11 +9,14 @@ import { t } from "../texts/texts.js";
 import { dialog, openDialog } from "../views/dialog.js";
 import { actOnce } from "../views/gestures.js";
 import { icon } from "../views/icons.js";
+import { listSome } from "./access-entries.js";
 import { awaitReload } from "./section.js";
 
 const PAUSE = 200; // milliseconds without a key until people are searched
 const FOUND_MAX = 6;
 const PROPERTIES = ["type", "name", "email"];
+
+const ACCOUNT = "urn:sora:params:jmap:account";
 
 const READ = ["mayReadItems", "maySetSeen"];
 const CHANGE = ["mayAddItems", "mayRemoveItems", "maySetKeywords", "mayCreateChild", "mayRename", "mayDelete", "maySubmit"];
@@ -21,12 +24,40 @@ const EDIT = [...READ, ...CHANGE];
 /** The rights of each level: those of `read`, `write` and `all` in `sora-admin acl`. */
 const LEVELS = { read: READ, edit: EDIT, manage: [...EDIT, "mayShare"] };
 
-const makeRights = (level) => Object.fromEntries(LEVELS.manage.map((right) => [right, LEVELS[level].includes(right)]));
+/** Whether a reader with the right to set read marks changes those of everybody else. */
+const hasCommonMarks = () => !capability(ACCOUNT).hasOwnReadMarks;
 
-/** Return the level that has exactly these rights; "other" if another program has given others. */
+function makeRights(level) {
+  const rights = Object.fromEntries(LEVELS.manage.map((right) => [right, LEVELS[level].includes(right)]));
+  return level === "read" && hasCommonMarks() ? { ...rights, maySetSeen: false } : rights;
+}
+
+/** Return the level that has exactly these rights; "other" if another program has given others. A reader may lack one. */
 function findLevel(rights) {
-  const isSame = (level) => LEVELS.manage.every((right) => Boolean(rights[right]) === LEVELS[level].includes(right));
+  const isSame = (level) =>
+    LEVELS.manage.every(
+      (right) => Boolean(rights[right]) === LEVELS[level].includes(right) || (level === "read" && right === "maySetSeen"),
+    );
   return Object.keys(LEVELS).find(isSame) ?? "other";
+}
+
+/** Return the subfolders in which a principal has a right that it lacks in the mailbox itself, by the principal's id. */
+function findWiderShares(top) {
+  const children = new Map([...state.mailboxes.keys()].map((id) => [id, []]));
+  for (const one of state.mailboxes.values()) children.get(one.parentId)?.push(one);
+  const wider = new Map();
+  const waiting = [[top, ""]];
+  for (const [parent, path] of waiting) {
+    for (const mailbox of children.get(parent.id) ?? []) {
+      waiting.push([mailbox, `${path}${mailbox.name}/`]);
+      for (const [id, rights] of Object.entries(mailbox.shareWith ?? {})) {
+        if (!LEVELS.manage.some((right) => rights[right] && !top.shareWith?.[id]?.[right])) continue;
+        if (!wider.has(id)) wider.set(id, []);
+        wider.get(id).push(path + mailbox.name);
+      }
+    }
+  }
+  return wider;
 }
 
 function describePrincipal({ id, name, email }) {
@@ -43,6 +74,8 @@ class SharingDialog {
     this.typed = "";
     /** What the search has found; null: nothing was searched. */
     this.found = null;
+    /** The same with those who have rights already. */
+    this.matches = [];
     this.timer = 0;
     this.failure = "";
   }
@@ -59,7 +92,8 @@ class SharingDialog {
   }
 
   async loadNames() {
-    for (const ids of splitForCalls(Object.keys(this.mailbox.shareWith ?? {}))) {
+    const named = new Set([...Object.keys(this.mailbox.shareWith ?? {}), ...findWiderShares(this.mailbox).keys()]);
+    for (const ids of splitForCalls([...named])) {
       const [answer] = await call(["Principal/get", { ids, properties: PROPERTIES }]);
       for (const one of answer.list) this.principals.set(one.id, one);
     }
@@ -75,8 +109,9 @@ class SharingDialog {
     if (text !== this.typed.trim()) return;
     for (const one of answer.list) this.principals.set(one.id, one);
     const self = capability("principals").currentUserPrincipalId;
-    const isNew = (one) => one.id !== self && one.email !== ownerName(this.mailbox) && !this.mailbox.shareWith?.[one.id];
-    this.found = text ? query.ids.map((id) => this.principals.get(id)).filter(isNew) : null;
+    const isNew = (one) => one.email !== ownerName(this.mailbox) && !this.mailbox.shareWith?.[one.id];
+    this.matches = query.ids.map((id) => this.principals.get(id)).filter((one) => one.id !== self);
+    this.found = text ? this.matches.filter(isNew) : null;
   }
 
   type(text) {
@@ -86,11 +121,13 @@ class SharingDialog {
     changed();
   }
 
-  /** Add the user whose address was typed, or the only one that was found. */
+  /** Add the user whose address was typed, or the only one with a part of a name. An address never means a similar one. */
   async submit() {
     await this.search();
-    const exact = this.found?.find((one) => one.email === this.typed.trim().toLowerCase());
-    const chosen = exact ?? (this.found?.length === 1 && this.found[0].email ? this.found[0] : null);
+    const text = this.typed.trim().toLowerCase();
+    const isMeant = ({ email }) => !text.includes("@") || (text.endsWith("@") ? email?.startsWith(text) : email === text);
+    const meant = this.matches.filter(isMeant);
+    const chosen = meant.length === 1 && meant[0].email && this.found?.includes(meant[0]) ? meant[0] : null;
     if (chosen) await this.add(chosen.id);
   }
 
@@ -109,8 +146,29 @@ class SharingDialog {
     await awaitReload(loadMailboxes());
   }
 
+  namePrincipal(id) {
+    return this.principals.has(id) ? describePrincipal(this.principals.get(id)) : "…";
+  }
+
+  /** Return what the rows do not show: readers who change the read marks, and subfolders that are open to more. */
+  drawRemarks(shares, wider) {
+    const markers = shares.filter(([, rights]) => hasCommonMarks() && rights.maySetSeen && findLevel(rights) === "read");
+    return [
+      markers.map(
+        ([id]) => html`<p class="about">${t("sharing.marks-read", { name: this.namePrincipal(id) })}
+          <button type="button" class="named" @click=${() => this.attempt(() => this.setLevel(id, "read"))}>
+            ${t("sharing.stop-marking")}
+          </button></p>`,
+      ),
+      [...wider].map(
+        ([id, paths]) => html`<p class="about" role="status">
+          ${t("sharing.below", { name: this.namePrincipal(id), folders: listSome(paths) })}</p>`,
+      ),
+    ];
+  }
+
   drawShare([id, rights]) {
-    const name = this.principals.has(id) ? describePrincipal(this.principals.get(id)) : "…";
+    const name = this.namePrincipal(id);
     const level = findLevel(rights);
     const levels = [...Object.keys(LEVELS), ...(level === "other" ? [level] : [])];
     const change = (chosen) => this.attempt(() => this.setLevel(id, chosen));
@@ -140,6 +198,7 @@ class SharingDialog {
   draw() {
     if (!this.mailbox) return nothing;
     const shares = Object.entries(this.mailbox.shareWith ?? {});
+    const wider = findWiderShares(this.mailbox);
     const submit = actOnce(() => this.attempt(() => this.submit()));
     const content = html`<form class="sharing" @submit=${submit}>
       <label>
@@ -150,7 +209,8 @@ class SharingDialog {
       <div class="found" aria-live="polite">${this.drawFound()}</div>
       ${this.failure ? html`<p class="complaint" role="alert">${this.failure}</p>` : nothing}
       <ul>${repeat(shares, ([id]) => id, (share) => this.drawShare(share))}</ul>
-      <p class="about">${t(shares.length ? "sharing.about" : "sharing.none")}</p>
+      ${this.drawRemarks(shares, wider)}
+      <p class="about">${t(shares.length || wider.size ? "sharing.about" : "sharing.none")}</p>
     </form>`;
     return dialog(t("sharing.title", { name: mailboxLabel(this.mailbox) }), content);
   }

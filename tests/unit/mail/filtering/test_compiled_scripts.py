@@ -17,7 +17,7 @@ class ScriptTests(DeliverCase):
         self.owner = self.account("a@example.org", "alias@example.org")
         self.account("boss@example.org")
         self.scripts = ScriptUseCases(
-            self.store.scripts, ScriptPrograms(self.store.scripts), accounts=self.store.accounts
+            self.store.scripts, ScriptPrograms(self.store.scripts), self.store.audit_trail, accounts=self.store.accounts
         )
 
     def warnings(self, text: str) -> tuple[str, ...]:

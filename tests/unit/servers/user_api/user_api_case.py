@@ -36,6 +36,7 @@ from sora.mail.selected.mailbox_state_cache import MailboxStateCache
 from sora.mail.selected.message_changer import MessageChanger
 from sora.mail.storing.append import Appender
 from sora.self_service.caller import UserServices
+from sora.self_service.connections import OpenConnections
 from sora.servers.http.connection_limits import HttpConnectionLimits
 from sora.servers.user_api.calls import UserApiCallHandler
 from sora.servers.user_api.factory import UserApi, UserApiFactory
@@ -147,11 +148,13 @@ class UserApiTestCase(unittest.SynchronousTestCase):
             appender=Appender(common.messages, common.mailboxes, objects=objects, background=in_thread, reader=bodies),
             quota_watch=QuotaWatch(),
             wake_uploader=lambda: None,
-            scripts=ScriptUseCases(store.scripts, ScriptPrograms(store.scripts)),
+            scripts=ScriptUseCases(store.scripts, ScriptPrograms(store.scripts), store.audit_trail),
             extensions=EXTENSIONS,
             domains=store.domains,
             vacations=store.vacations,
             has_relay=True,
+            account_store=store,
+            find_connections=lambda _: succeed(OpenConnections((), is_complete=True)),
             accounts=store.accounts,
             credentials=store.credentials,
             hashing=PasswordHasher(COST, None),

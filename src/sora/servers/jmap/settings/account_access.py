@@ -1,4 +1,4 @@
-"""App passwords, sign-ins and the main password as JMAP objects."""
+"""App passwords, sign-ins, the main password and the list of access in JMAP."""
 
 from collections.abc import Mapping, Sequence
 from datetime import datetime
@@ -7,11 +7,14 @@ from zlib import crc32
 
 import attrs
 
+from sora.core.access_kinds import AccessKind
+from sora.mail.access.entries import AccessEntry
 from sora.protocols.jmap.arguments import argument, read_boolean, read_id, read_string, write_moment
 from sora.protocols.jmap.errors import invalid_arguments
 from sora.protocols.jmap.object_ids import ObjectKind, parse_id, write_id
 from sora.rest.operation import OperationRequest, parse_request
 from sora.rest.problem import RequestProblem
+from sora.self_service.access import end_own_access, read_own_access
 from sora.self_service.passwords import (
     AddAppPassword,
     ChangePassword,
@@ -20,7 +23,7 @@ from sora.self_service.passwords import (
     list_app_passwords,
     revoke_app_password,
 )
-from sora.servers.http.sign_ins import check_may_end_others, end_sign_in
+from sora.servers.http.sign_ins import check_may_end_others, end_other_sign_ins, end_sign_in
 from sora.servers.jmap.calls.context import ACCOUNT, JmapContext, JmapMethod
 from sora.servers.jmap.calls.error_mapping import make_refused_set_error, translate_problem
 from sora.servers.jmap.calls.objects import SetObjects
@@ -82,7 +85,7 @@ class SetSignIns(SetObjects):
     """The arguments of SignIn/set."""
 
     destroy_others: bool = argument(read_boolean, False)
-    """End all sign-ins except the one that sends the request."""
+    """End all sign-ins except the one that sends the request, also the connections of mail clients."""
 
 
 class SignIns(ObjectType):
@@ -126,10 +129,9 @@ class _SignInSetter(ObjectSetter):
     async def finish(self) -> None:
         """End all other sign-ins if the client asks for that."""
         if self.command.destroy_others:
-            for id, sign_in in (await self.objects.read_objects(self.context, None)).items():
-                if not sign_in["isCurrent"]:
-                    await self.objects.destroy_object(self.context, sign_in)
-                    self.result.destroyed.append(id)
+            sign_ins = await self.objects.read_objects(self.context, None)
+            await end_other_sign_ins(self.context.user)
+            self.result.destroyed.extend(id for id, sign_in in sign_ins.items() if not sign_in["isCurrent"])
 
 
 def _show_sign_in(session: SessionRow, current_id: str) -> JsonObject:
@@ -164,7 +166,55 @@ async def change_password(context: JmapContext, command: ChangeMainPassword) -> 
     return {"accountId": context.account_id}
 
 
+@attrs.frozen
+class GetAccess:
+    """The arguments of Access/get."""
+
+    account_id: str = argument(read_id)
+
+
+def _show_entry(entry: AccessEntry) -> JsonObject:
+    return {
+        "kind": entry.kind.value,
+        "direction": entry.direction.value,
+        "id": entry.id,
+        "name": entry.name,
+        "addresses": list(entry.addresses),
+        "traits": list(entry.traits),
+        "folders": [{"name": one.name, "rights": one.rights} for one in entry.folders],
+        "isOn": entry.is_on,
+        "createdAt": _show_moment(entry.created_at),
+        "lastUsedAt": _show_moment(entry.last_used),
+        "startsAt": _show_moment(entry.starts_at),
+        "expiresAt": _show_moment(entry.expires_at),
+        "mayEnd": entry.can_end,
+    }
+
+
+async def get_access(context: JmapContext, command: GetAccess) -> JsonObject:
+    """Answer Access/get."""
+    entries, is_complete = await read_own_access(context.user)
+    return {"accountId": context.account_id, "list": list(map(_show_entry, entries)), "hasAllConnections": is_complete}
+
+
+@attrs.frozen
+class EndOwnAccess:
+    """The arguments of Access/end."""
+
+    account_id: str = argument(read_id)
+    kind: AccessKind = argument(lambda value: AccessKind(read_string(value)))  # noqa: RUF009
+    entry: str = argument(read_string)
+    """The entry's `id`, which can be any text, unlike the ids of JMAP."""
+
+
+async def end_access(context: JmapContext, command: EndOwnAccess) -> JsonObject:
+    """Answer Access/end."""
+    return {"accountId": context.account_id, "ended": await end_own_access(context.user, command.kind, command.entry)}
+
+
 METHODS: Final = (
+    JmapMethod(name="Access/get", capability=ACCOUNT, command=GetAccess, handler=get_access),
+    JmapMethod(name="Access/end", capability=ACCOUNT, command=EndOwnAccess, handler=end_access),
     *SignIns().make_methods(),
     JmapMethod(name="Password/change", capability=ACCOUNT, command=ChangeMainPassword, handler=change_password),
 )

@@ -91,12 +91,12 @@ class SieveScripts(QueriedObjectType):
         if target["blobId"] != before["blobId"]:
             await _store_text(context, before["name"], target["blobId"])
         if name != before["name"]:
-            await context.services.scripts.rename(context.account, before["name"], name)
+            await context.services.scripts.rename(context.account, before["name"], name, by=context.user.actor)
         return await self._find_script(context, name)
 
     async def destroy_object(self, context: JmapContext, before: JsonObject) -> None:
         """Delete a script that is not active. Raises `ScriptActive`."""
-        await context.services.scripts.delete(context.account, before["name"])
+        await context.services.scripts.delete(context.account, before["name"], by=context.user.actor)
 
     async def _choose_name(self, context: JmapContext, new_name: Any, present: str) -> str:
         """Return the name that a script gets instead of its `present` one. Raises `SetError`, `ScriptNameInvalid`."""
@@ -138,11 +138,11 @@ class _ScriptSetter(ObjectSetter):
         script = before.get(self.context.resolve_ids([script_id])[0]) if script_id else None
         if script is not None:
             try:
-                await self.context.services.scripts.activate(account, script["name"])
+                await self.context.services.scripts.activate(account, script["name"], by=self.context.user.actor)
             except ScriptInvalid as error:
                 result.not_updated[script["id"]] = make_set_error(error)
         elif command.on_success_deactivate_script or (script_id is None and is_alone):
-            await self.context.services.scripts.activate(account, "")
+            await self.context.services.scripts.activate(account, "", by=self.context.user.actor)
         else:
             return
         creation_ids = {self.context.created_ids[creation_id]: creation_id for creation_id in result.created}
@@ -173,7 +173,9 @@ async def _read_text(context: JmapContext, blob_id: Any) -> bytes:
 
 async def _store_text(context: JmapContext, name: str, blob_id: Any) -> None:
     """Set the text of a script. Raises `SetError`, `SoraError`."""
-    await context.services.scripts.put_script(context.account, name, await _read_text(context, blob_id))
+    await context.services.scripts.put_script(
+        context.account, name, await _read_text(context, blob_id), by=context.user.actor
+    )
 
 
 @attrs.frozen

@@ -46,17 +46,17 @@ class Identities(ObjectType):
         if not await find_own_addresses(context.services.accounts, context.account, [email]):
             raise SetError("forbiddenFrom", f"{email[:300]} is not an address of this account")
         await _check_room(context, None, settings)
-        return _show_identity(
-            await context.services.identities.add_identity(
-                context.account, email, settings, count_max=JMAP_IDENTITIES_MAX
-            )
-        )
+        identities = context.services.identities
+        added = await identities.add_identity(context.account, email, settings, count_max=JMAP_IDENTITIES_MAX)
+        _record_change(context, email, IdentitySettings(), settings)
+        return _show_identity(added)
 
     async def update_object(self, context: JmapContext, before: JsonObject, target: JsonObject) -> JsonObject:
         """Change names, signatures and further addresses. Raises `SetError`."""
         settings = _read_settings(target)
         await _check_room(context, before["id"], settings)
         await context.services.identities.set_identity(context.account, before["id"], settings)
+        _record_change(context, before["email"], _read_settings(before), settings)
         return {**before, **_show_settings(settings)}
 
     async def destroy_object(self, context: JmapContext, before: JsonObject) -> None:
@@ -64,6 +64,20 @@ class Identities(ObjectType):
         if not before["mayDelete"]:
             raise SetError("forbidden", "an address that an administrator has given cannot be deleted here")
         await context.services.identities.remove_identity(context.account, before["id"])
+        _record_change(context, before["email"], _read_settings(before), IdentitySettings())
+
+
+def _record_change(context: JmapContext, email: str, former: IdentitySettings, new: IdentitySettings) -> None:
+    """Put a change of Reply-To, Bcc or the signature into the audit log."""
+    changes = [
+        f"{field} {', '.join(address for _, address in pairs or ()) or 'removed'}"
+        for field, former_pairs, pairs in (("Reply-To", former.reply_to, new.reply_to), ("Bcc", former.bcc, new.bcc))
+        if (former_pairs or ()) != (pairs or ())
+    ]
+    if (former.text_signature, former.html_signature) != (new.text_signature, new.html_signature):
+        changes.append("signature changed")
+    if changes:
+        context.user.record_change("change own identity", "; ".join([email, *changes]))
 
 
 async def _check_room(context: JmapContext, id: str | None, settings: IdentitySettings) -> None:

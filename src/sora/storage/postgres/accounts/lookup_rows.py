@@ -24,7 +24,7 @@ from sora.storage.interfaces.single_sign_on import LinkPurpose, ProviderLink
 from sora.storage.interfaces.vacations import VacationRow
 from sora.storage.postgres.accounts.forward_columns import parse_forward
 from sora.storage.postgres.connection.database_client import DatabaseClient
-from sora.storage.postgres.connection.statement import NamedRowStatement, SqlStatement
+from sora.storage.postgres.connection.statement import NamedRowStatement, SqlStatement, format_integers
 
 AddressRow = TypeVar("AddressRow", "LoginColumns", "RecipientColumns")
 
@@ -35,6 +35,10 @@ _RESOLVED: Final = "(SELECT resolve_address({asked}))"
 """The subquery keeps the planner from calling the function too."""
 _FOR_EACH_ADDRESS: Final = """
 SELECT found.* FROM unnest((SELECT %(addresses)s::text[])) AS asked (address) CROSS JOIN LATERAL ({} OFFSET 0) AS found
+"""
+_FOR_EACH_ACCOUNT: Final = """
+SELECT found.* FROM addresses AS asked CROSS JOIN LATERAL ({} OFFSET 0) AS found
+ WHERE asked.account_id = ANY (%(accounts)s::bigint[]) AND asked.is_primary
 """
 
 
@@ -51,7 +55,13 @@ class _ByAddress(Generic[AddressRow]):
         self.for_one: NamedRowStatement[AddressRow] = NamedRowStatement(
             text.replace("{asked}", "%(address)s::text"), row=row
         )
-        self._for_several = SqlStatement(_FOR_EACH_ADDRESS.format(text.replace("{asked}", "asked.address")))
+        text = text.replace("{asked}", "asked.address")
+        self._for_several = SqlStatement(_FOR_EACH_ADDRESS.format(text))
+        self._for_accounts = SqlStatement(_FOR_EACH_ACCOUNT.format(text))
+
+    async def fetch_accounts(self, database: DatabaseClient, accounts: Iterable[AccountId]) -> list[AddressRow]:
+        """Return the rows for the primary addresses of some accounts."""
+        return self.for_one.name_rows(await database.fetch(self._for_accounts, {"accounts": format_integers(accounts)}))
 
     async def fetch(self, database: DatabaseClient, addresses: Iterable[str]) -> list[AddressRow]:
         """Return the rows for some addresses. Raises `AccountMoved` if this cell must not serve one of them."""
@@ -119,8 +129,9 @@ SELECT {asked} AS asked, x.id AS account, p.address,
   CROSS JOIN LATERAL (
        SELECT array_agg(id ORDER BY id) AS ids, array_agg(hash ORDER BY id) AS hashes,
               array_agg(scram ORDER BY id) AS scrams, extract(epoch FROM min(expires_at) - now())::float8 AS lasts,
-              (json_object_agg(id, json_build_array(kind, name, protocols, networks))
-                 FILTER (WHERE kind <> 'main' OR protocols <> '{}' OR networks <> '{}'))::text AS bounds
+              (json_object_agg(id, json_build_array(kind, name, protocols, networks, extract(epoch FROM expires_at)))
+                 FILTER (WHERE kind <> 'main' OR protocols <> '{}' OR networks <> '{}' OR expires_at IS NOT NULL)
+              )::text AS bounds
          FROM secrets WHERE account_id = x.id AND (expires_at IS NULL OR expires_at > now())) AS c
  WHERE a.address {named}
 """,
@@ -186,9 +197,9 @@ def _make_credentials(
     bounds_by_id: dict[str, Any] = json.loads(bounds)
     credentials = []
     for id, hash, scram in zip(ids, hashes, scrams, strict=True):
-        kind, name, protocols, networks = bounds_by_id.get(str(id), ("main", "", (), ()))
-        among = tuple(map(ip_network, networks))
-        credentials.append(StoredCredentialHash(id, hash, scram, CredentialKind(kind), name, tuple(protocols), among))
+        kind, name, protocols, networks, expires_at = bounds_by_id.get(str(id), ("main", "", (), (), None))
+        columns = id, hash, scram, CredentialKind(kind), name, tuple(protocols), tuple(map(ip_network, networks))
+        credentials.append(StoredCredentialHash(*columns, expires_at=expires_at or math.inf))
     return tuple(credentials)
 
 

@@ -70,7 +70,7 @@ INSERT INTO second_factor_keys AS k VALUES (%(account)s, decode(%(key)s, 'hex'))
     ON CONFLICT (account_id) DO UPDATE SET key = k.key RETURNING key
 """)
 _IS_REQUIRED: Final = SqlStatement("SELECT domain FROM second_factor_domains WHERE domain = %(domain)s")
-_SET_REQUIRED: Final = SqlStatement("""
+_SET_REQUIRED: Final = """
 WITH added AS (
     INSERT INTO second_factor_domains SELECT %(domain)s::text WHERE %(is_required)s::boolean ON CONFLICT DO NOTHING
 ), removed AS (
@@ -78,7 +78,11 @@ WITH added AS (
 )
 SELECT count(announce_names(account_id)::text) FROM addresses
  WHERE is_primary AND split_part(address, '@', 2) = %(domain)s::text
-""")
+"""
+_END_FORBIDDEN: Final = """
+SELECT end_forbidden_sign_ins(array_agg(account_id), %(domain)s::text)::text FROM addresses
+ WHERE is_primary AND split_part(address, '@', 2) = %(domain)s::text
+"""
 
 
 class PostgresSecondFactors(SqlStore):
@@ -130,7 +134,8 @@ class PostgresSecondFactors(SqlStore):
 
     @returns_deferred
     async def set_required(self, domain: str, *, is_required: bool) -> None:
-        await self._database.change(_SET_REQUIRED, {"domain": domain, "is_required": is_required}, mailboxes=())
+        values = {"domain": domain, "is_required": is_required}
+        await self._database.change_together([(_SET_REQUIRED, values), (_END_FORBIDDEN, values)])
 
     async def _change(self, account: AccountId, *statements: str, **values: object) -> bool:
         """Run statements while the account is locked, and return whether the last one returned rows."""

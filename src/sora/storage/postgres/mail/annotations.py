@@ -8,6 +8,9 @@ from sora.core import limits
 from sora.core.errors import LimitReached
 from sora.core.ids import AccountId, MailboxId
 from sora.storage.interfaces.annotations import READ_LIMIT_TEXT, AnnotationDepth
+from sora.storage.interfaces.audit_trail import make_change_event
+from sora.storage.interfaces.mailbox_events import SCRIPT_ENTRY
+from sora.storage.interfaces.model import Actor
 from sora.storage.postgres.connection.statement import SqlStatement, format_integers
 from sora.storage.postgres.sql_store import SqlStore
 
@@ -72,7 +75,14 @@ class PostgresAnnotations(SqlStore):
         return values_by_mailbox
 
     @returns_deferred
-    async def write(self, mailbox: MailboxId | None, reader: AccountId, values: Mapping[str, bytes | None]) -> None:
+    async def write(
+        self,
+        mailbox: MailboxId | None,
+        reader: AccountId,
+        values: Mapping[str, bytes | None],
+        *,
+        by: Actor | None = None,
+    ) -> None:
         parameters = {
             "mailbox": mailbox,
             "reader": reader,
@@ -82,3 +92,6 @@ class PostgresAnnotations(SqlStore):
             "octets_max": limits.METADATA_OCTETS_MAX,
         }
         await self._database.change(_WRITE, parameters)
+        if by is not None and mailbox is not None and SCRIPT_ENTRY in values:
+            script = (values[SCRIPT_ENTRY] or b"none").decode("utf-8", "replace")
+            self._trail.record_event(make_change_event("set folder script", by, script, mailbox=mailbox))

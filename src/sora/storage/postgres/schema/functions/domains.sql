@@ -159,9 +159,7 @@ BEGIN
         PERFORM log_principal(former, 'R' || account, 'DELETE');
         PERFORM log_principal(present, 'R' || account, 'INSERT');
     END IF;
-    IF has_stricter_sign_in(present, former) THEN
-        PERFORM end_sign_ins(account, '', false);
-    END IF;
+    PERFORM end_forbidden_sign_ins(ARRAY[account], present);
     PERFORM announce_everyone();
 END $$;
 COMMENT ON FUNCTION follow_domain_change IS 'Adapt the rights of an account whose primary address is now in another domain.';

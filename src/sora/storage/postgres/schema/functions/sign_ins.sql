@@ -32,6 +32,17 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION end_password_sign_ins IS 'End the sessions, push subscriptions and connections of one password.';
 
+CREATE OR REPLACE FUNCTION end_forbidden_sign_ins(of_accounts bigint[], of_domain text) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM end_password_sign_ins(s.account_id, s.id) FROM secrets AS s
+      WHERE s.account_id = ANY (of_accounts) AND s.kind = 'main'
+        AND (of_domain IN (SELECT domain FROM passwordless_domains)
+             -- The first factor of an account has already ended what the password alone had opened.
+             OR of_domain IN (TABLE second_factor_domains) AND NOT EXISTS (SELECT FROM second_factors WHERE account_id = s.account_id));
+END $$;
+COMMENT ON FUNCTION end_forbidden_sign_ins IS
+    'End those sign-ins of some accounts that the rules of a domain do not allow. App passwords, tokens and certificates go on.';
+
 CREATE OR REPLACE FUNCTION end_outdated_sign_ins() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     IF current_setting('sora.is_moving', true) = 'on' THEN

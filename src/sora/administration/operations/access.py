@@ -1,0 +1,223 @@
+"""Operations on the list of an account's access: show it, end one entry, and secure the account."""
+
+# ruff: noqa: RUF009  the calls declare attrs fields
+
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Final
+
+import attrs
+
+from sora import aio
+from sora.administration.account_status import change_status, refuse_own_account
+from sora.administration.caller import AdministrationCaller
+from sora.administration.cells import list_domain_services, list_visible_services
+from sora.administration.parameters import DOMAIN, OneAccount, page_size
+from sora.core.access_kinds import SERVER_KINDS, AccessKind
+from sora.core.account_states import AccountState
+from sora.core.errors import Impossible, Temporary
+from sora.core.process_requests import CONNECTIONS_KICK, ConnectionFilter
+from sora.mail.access.entries import AccessEntry, select_entries
+from sora.rest.operation import OperationList, body, query
+from sora.rest.problem import RequestProblem
+from sora.rest.value_kinds import AuditRule, choice, text
+from sora.self_service.connections import OpenConnections, find_open_connections
+from sora.storage.interfaces.accounts import AccountChangeScope, AccountRow, AccountStatus
+from sora.storage.interfaces.forwards import ForwardSummary
+
+if TYPE_CHECKING:
+    from sora.mail.access.ending import SecuredWays
+    from sora.mail.access.listing import AccessListing
+    from sora.storage.interfaces.mail_store import AccountTransaction
+
+OPERATIONS = OperationList()
+_RECORDED_ENTRIES_MAX: Final = 50
+
+
+def _make_listing(
+    caller: AdministrationCaller, store: "AccountTransaction", row: AccountRow, connections: OpenConnections
+) -> "AccessListing":
+    from sora.mail.access.listing import AccessListing
+
+    return AccessListing(
+        store=store,
+        account=row,
+        may_name=caller.may_open,
+        scripts=caller.services.scripts.inspector,
+        connections=connections.entries,
+        now=caller.current_time,
+        pause=lambda: aio.sleep(caller.services.clock, 0),
+        accepts_certificates=caller.services.configured.features.get("client_certificates", False),
+    )
+
+
+def _list_visible_kinds(caller: AdministrationCaller) -> list[AccessKind]:
+    return [kind for kind in AccessKind if caller.is_provider or kind not in SERVER_KINDS]
+
+
+async def _find_connections(caller: AdministrationCaller, row: AccountRow) -> OpenConnections:
+    has_cluster = caller.services.configured.features.get("cluster", False)
+    ask = caller.services.ask_processes
+    return await find_open_connections(ask, row.address, row.permanent_id, has_cluster=has_cluster, with_masters=True)
+
+
+async def _list_other_forwards(caller: AdministrationCaller, row: AccountRow) -> list[ForwardSummary]:
+    """Return the forwards of other cells that name an account. Their closed accounts are unknown here."""
+    try:
+        return [
+            forward
+            for services in await list_visible_services(caller)
+            if services.store is not caller.services.store
+            for forward in await services.store.accounts.list_forwards_to(row.permanent_id)
+            if forward.is_list or caller.is_provider
+        ]
+    except Temporary:
+        caller.notices.add("a cell does not answer, so the lists of other cells are left out")
+        return []
+
+
+@attrs.frozen
+class AccountAccess:
+    """Who can get into an account, what it reaches, and where its mail goes."""
+
+    email: str
+    state: AccountState
+    """Unless the account is active, no way in works now."""
+    entries: tuple[AccessEntry, ...]
+    has_all_connections: bool
+    """Whether all nodes and all their processes have named their connections."""
+
+
+@OPERATIONS.add("GET", "/accounts/{email}/access")
+async def list_access(caller: AdministrationCaller, command: OneAccount) -> AccountAccess:
+    """List the ways into an account, what it reaches, and the ways by which its mail leaves.
+
+    Of waiting mail it has the first 1,000 messages. Only the provider sees masters and client certificates.
+    """
+    row = await caller.find_account(command.email)
+    connections = await _find_connections(caller, row)
+    listing = _make_listing(caller, caller.services.store, row, connections)
+    listing = attrs.evolve(listing, other_forwards=await _list_other_forwards(caller, row))
+    entries = await listing.list_entries(_list_visible_kinds(caller))
+    return AccountAccess(row.address, row.state, tuple(entries), connections.is_complete)
+
+
+@attrs.frozen
+class EndAccess(OneAccount):
+    kind: AccessKind = body(choice(AccessKind), "The entry's kind.")
+    id: str = body(text(0, 2_000, audit=AuditRule.VALUE), "The entry's id; empty for a kind with only one.", "")
+
+
+@OPERATIONS.add("POST", "/accounts/{email}/access/end", also_recorded_as=("accounts end-access",))
+async def end_access(caller: AdministrationCaller, command: EndAccess) -> AccessEntry:
+    """End one entry of the list that has `can_end`, and return it as it was. No text is deleted."""
+    from sora.mail.access.ending import end_entry
+
+    row = await caller.find_account_to_open(command.email)
+    connections = await _find_connections(caller, row)
+
+    async def end(store: "AccountTransaction") -> AccessEntry:
+        listing = _make_listing(caller, store, row, connections)
+        for entry in await listing.list_entries({command.kind}.intersection(_list_visible_kinds(caller))):
+            if entry.id == command.id:
+                if entry.kind is not AccessKind.CONNECTION:
+                    await end_entry(listing, entry)
+                return entry
+        raise RequestProblem(HTTPStatus.NOT_FOUND, f"{row.address} has no such entry: list its access again")
+
+    ended = await caller.services.store.change_accounts(end, AccountChangeScope(account=row.id))
+    if ended.kind is AccessKind.CONNECTION:
+        await caller.services.ask_processes(CONNECTIONS_KICK, ConnectionFilter(name=ended.name, session=ended.id))
+        caller.notices.add("its client can connect again while its password is valid")
+    return ended
+
+
+@attrs.frozen
+class SecuredAccount:
+    """What securing an account has done. The account is suspended now."""
+
+    email: str
+    ended: tuple[AccessEntry, ...]
+    to_review: tuple[AccessEntry, ...]
+    """What stays, although a thief may have made it."""
+    stopped_mail: int
+    """The number of stopped messages. They stay in the queue until each is retried or deleted."""
+
+
+@OPERATIONS.add("POST", "/accounts/{email}/secure", also_recorded_as=("accounts secure",))
+async def secure_account(caller: AdministrationCaller, command: OneAccount) -> SecuredAccount:
+    """Suspend an account, and end each entry of its access whose `securing` is `ends`: all of that, or nothing.
+
+    No text is deleted. Scripts and the automatic reply are switched off, and waiting mail is stopped.
+    """
+    from sora.mail.access.ending import end_ways_of_thief
+
+    row = await caller.find_account(command.email, personal=True)
+    if row.status is AccountStatus.DELETED:
+        raise Impossible(f"{row.address} is deleted: restore it first")
+    refuse_own_account(caller, row)
+    connections = await _find_connections(caller, row)
+
+    async def secure(store: "AccountTransaction") -> "SecuredWays":
+        listing = _make_listing(caller, store, row, connections)
+        entries = await listing.list_entries(_list_visible_kinds(caller))
+        await change_status(caller, store.accounts, row, AccountStatus.SUSPENDED)
+        return await end_ways_of_thief(listing, entries)
+
+    done = await caller.services.store.change_accounts(secure, AccountChangeScope(account=row.id))
+    if select_entries(done.ended, AccessKind.SCRIPT):
+        caller.notices.add("all scripts are off, also the owner's own filters and blocked senders")
+    if any("being_sent" in entry.traits for entry in done.ended):
+        caller.notices.add("mail that was just being handed to the relay may have left")
+    if detail := "; ".join(entry.describe() for entry in done.ended[:_RECORDED_ENTRIES_MAX]):
+        caller.further_records.append(
+            lambda call: attrs.evolve(call, action="end access", detail=detail, operations=[])
+        )
+    return SecuredAccount(row.address, done.ended, done.to_review, done.stopped_mail)
+
+
+@attrs.frozen
+class SendingScript:
+    """A script that runs, and can redirect mail or notify of it."""
+
+    email: str
+    name: str
+    recipients: tuple[str, ...]
+    """As the script has them, perhaps with variables."""
+
+
+@attrs.frozen
+class SendingScripts:
+    """A page of scripts."""
+
+    scripts: tuple[SendingScript, ...]
+    next_after: str | None
+
+
+@attrs.frozen
+class ListSendingScripts:
+    domain: str | None = query(DOMAIN, "Only the accounts of this domain.", None)
+    after: str = query(text(0, 600), "The next_after of the previous page.", "")
+    limit: int = page_size()
+
+
+@OPERATIONS.add("GET", "/sending-scripts", is_routed=False)
+async def list_sending_scripts(caller: AdministrationCaller, command: ListSendingScripts) -> SendingScripts:
+    """List the users' scripts that pass mail on, by the address of their account. A page can be empty."""
+    from sora.sieve.script_effects import SENDS
+
+    domain, owners = command.domain or caller.key.domain, []
+    for services in await list_domain_services(caller, domain):
+        found = await services.store.access.list_script_owners(
+            domain=domain, after=command.after, limit=command.limit + 1
+        )
+        owners += [(address, account, services.store) for account, address in found]
+    owners.sort(key=lambda owner: owner[0])
+    page, closed = owners[: command.limit], set(caller.closed_accounts.values())
+    scripts = [
+        SendingScript(address, use.row.name, use.effects.recipients)
+        for address, account, store in page
+        if address not in closed
+        for use in await caller.services.scripts.inspector.inspect_scripts(store, account)
+        if use.effects is not None and SENDS in use.effects.effects
+    ]
+    return SendingScripts(tuple(scripts), page[-1][0] if len(owners) > len(page) else None)

@@ -1,0 +1,76 @@
+"""The storage interface for those ways in and out of an account that no other interface lists by account."""
+
+from datetime import datetime
+from typing import TYPE_CHECKING, Protocol
+
+import attrs
+
+from sora.core.ids import AccountId, MailboxId
+from sora.storage.interfaces.outbox import OutgoingReason
+
+if TYPE_CHECKING:
+    from twisted.internet.defer import Deferred
+
+
+@attrs.frozen
+class WaitingMailRow:
+    """A message for one recipient that is scheduled, queued or stopped."""
+
+    id: int
+    reason: OutgoingReason
+    recipient: str
+    created_at: datetime
+    next_at: datetime
+    is_stopped: bool
+    is_being_sent: bool
+
+
+@attrs.frozen
+class PushRow:
+    """A push subscription, without its keys."""
+
+    id: str
+    url: str = attrs.field(repr=False)
+    expires_at: datetime
+
+
+@attrs.frozen
+class FolderScript:
+    """A mailbox that names a script for its events (RFC 6785)."""
+
+    mailbox: MailboxId
+    mailbox_name: str
+    script: str
+
+
+class AccessStore(Protocol):
+    """Reads and ends ways in and out of accounts."""
+
+    def is_linked_to_directory(self, account: AccountId) -> "Deferred[bool]":
+        """Tell whether an account belongs to a person of the user directory."""
+
+    def end_shares(self, owner: AccountId, identifier: str) -> "Deferred[None]":
+        """Remove the rights of an identifier in all mailboxes of an account. Denials stay."""
+
+    def list_waiting_mail(self, account: AccountId, *, limit: int) -> "Deferred[list[WaitingMailRow]]":
+        """Return what an account, its forward or its scripts have sent and has not left; stopped mail comes last."""
+
+    def stop_waiting_mail(self, account: AccountId, id: int | None, *, redirects: bool = True) -> "Deferred[int]":
+        """Keep one such message, or with None all, in the queue until it is retried by its id. Returns their number.
+
+        Without `redirects`, forwarded mail goes on.
+        """
+
+    def list_pushes(self, account: AccountId) -> "Deferred[list[PushRow]]":
+        """Return the push subscriptions of all sign-ins of an account."""
+
+    def list_folder_scripts(self, account: AccountId) -> "Deferred[list[FolderScript]]":
+        """Return the mailboxes of an account that name one of its scripts."""
+
+    def list_script_owners(
+        self, *, domain: str | None, after: str, limit: int
+    ) -> "Deferred[list[tuple[AccountId, str]]]":
+        """Return the accounts with a script that may redirect or notify, ascending by primary address above `after`.
+
+        Only the scripts' words are compared, so the result can have too many. Deleted accounts are left out.
+        """

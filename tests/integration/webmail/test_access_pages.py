@@ -1,0 +1,105 @@
+"""Both pages in a browser: they say truly who has access, and end it."""
+
+from tests.integration.serving import ANNA
+from tests.integration.webmail.admin_page_user import AdminPageTests, AdminPageUser
+from tests.integration.webmail.folder_case import TEAM, FolderTests
+from tests.integration.webmail.webmail_user import WebmailUser
+from tests.support.long import long_test
+
+BEA, CARL = "bea@example.org", "carl@example.org"
+THIEF = "thief@example.net"
+
+
+@long_test
+class AdminPageAccessTests(AdminPageTests):
+    def open_account(self, user: AdminPageUser) -> None:
+        user.manage("PUT", f"/administrators/{ANNA}", {"everything": True})
+        for address in (BEA, CARL):
+            user.manage("POST", "/accounts", {"email": address, "password": "a long password"})
+        user.manage("POST", f"/accounts/{BEA}/credentials", {"name": "Phone"})
+        user.manage("PUT", f"/forwards/{BEA}", {"targets": [THIEF]})
+        user.manage("PUT", f"/accounts/{BEA}/mailboxes/INBOX/acl/{CARL}", {"rights": "lrs"})
+        user.sign_in(ANNA)
+        user.browser.run(f"location.hash = '/accounts/{BEA}'")
+
+    def list_kinds(self, user: AdminPageUser) -> list[str]:
+        return [one["kind"] for one in user.manage("GET", f"/accounts/{BEA}/access")["entries"]]
+
+    async def test_new_password_names_the_app_passwords_and_securing_shows_first_what_it_ends(self) -> None:
+        def use(user: AdminPageUser) -> None:
+            self.open_account(user)
+            user.fill(password="another long password")
+            user.click("End: carl@example.org, Marks mail as read for the owner too", "Save")
+            user.see("stay valid until you revoke them: Phone", "#account-message")
+            self.assertEqual(user.manage("GET", f"/profiles/{BEA}")["shares"][0]["rights"], "lr")
+            user.click("Revoke all app passwords", "Revoke")
+            user.browser.wait("!document.querySelector('#revoke-all')")
+            self.assertEqual(self.list_kinds(user), ["password", "share", "forward"])
+
+            user.click("Secure the account")
+            user.browser.wait("document.querySelector('#agree')")
+            user.see(THIEF, "dialog:has(#agree)")
+            self.assertEqual(user.manage("GET", f"/accounts/{BEA}")["status"], "active")
+            user.tick("#agree")
+            user.see(f"check it with the owner: Shared with: {CARL}", "#account-message")
+            self.assertEqual(self.list_kinds(user), ["share"])
+            user.click(f"End: Shared with: {CARL}", "End")
+            user.see("Nobody else may open these folders", "#sharing")
+            self.assertEqual(self.list_kinds(user), [])
+
+        await self.visit(use)
+
+
+@long_test
+class WebmailAccessTests(FolderTests):
+    def read_rights(self, mailbox: str) -> str:
+        with self.connect() as client:
+            words = client.getacl(mailbox)[1][0].decode().replace('"', "").split()
+        return dict(zip(words[1::2], words[2::2], strict=True)).get(TEAM, "")
+
+    async def test_share_dialog_takes_no_similar_address_and_names_what_stays_shared(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            with self.connect() as client:
+                client.setacl("INBOX", TEAM, "lrs")
+                for name in ("INBOX/copy", "INBOX/own"):
+                    client.create(name)
+                client.setacl("INBOX/own", TEAM, "lr")
+            user.sign_in()
+            user.click("Folder actions")
+            user.click("Share …")
+            user.wait_for_text("is marked as read for everybody")
+            user.click("End that")
+            self.wait_until(lambda: self.read_rights("INBOX/copy") == "lr", "the subfolder follows")
+            user.click(f"Stop sharing with {TEAM}")
+            user.wait_for_text("has further rights in these subfolders: own.")
+            self.assertEqual([self.read_rights(one) for one in ("INBOX", "INBOX/copy", "INBOX/own")], ["", "", "lr"])
+
+            user.browser.run("document.querySelector('.sharing input').focus()")
+            user.browser.write(TEAM[1:])
+            user.browser.press("Enter")
+            user.wait("document.querySelector('.sharing .found button')")
+            user.call("Mailbox/get")
+            self.assertEqual(self.read_rights("INBOX"), "")
+
+        await self.create_team()
+        await self.visit(visit)
+
+    async def test_owner_ends_a_reply_address_and_signs_out_her_mail_client(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            user.sign_in()
+            id = user.call("Identity/get")["list"][0]["id"]
+            user.call("Identity/set", update={id: {"replyTo": [{"email": THIEF}]}})
+            user.browser.run("location.hash = '/settings/access'")
+            user.wait_for_text(f"Replies go to (Reply-To) · {THIEF}")
+            user.browser.run("document.querySelector('[aria-labelledby=further-access] button').click()")
+            user.wait("document.activeElement.matches('dialog .primary')")
+            user.browser.press("Enter")
+            user.wait_for_text("Nothing is shared, and nothing passes mail on.")
+            client = self.connect()
+            self.addCleanup(client.shutdown)
+            user.click("Sign out all others")
+            self.assertIn(b"BYE", client.readline())
+            user.wait_for_text("Mail clients with a valid password connect again.")
+            self.assertIsNone(user.call("Identity/get")["list"][0]["replyTo"])
+
+        await self.visit(visit)
