@@ -32,7 +32,8 @@ class AdminPageAccessTests(AdminPageTests):
             user.click("End: carl@example.org, Marks mail as read for the owner too", "Save")
             user.see("stay valid until you revoke them: Phone", "#account-message")
             self.assertEqual(user.manage("GET", f"/profiles/{BEA}")["shares"][0]["rights"], "lr")
-            user.click("Revoke all app passwords", "Revoke")
+            user.click("Revoke all app passwords")
+            user.tick("#agree")
             user.browser.wait("!document.querySelector('#revoke-all')")
             self.assertEqual(self.list_kinds(user), ["password", "share", "forward"])
 
@@ -43,7 +44,8 @@ class AdminPageAccessTests(AdminPageTests):
             user.tick("#agree")
             user.see(f"check it with the owner: Shared with: {CARL}", "#account-message")
             self.assertEqual(self.list_kinds(user), ["share"])
-            user.click(f"End: Shared with: {CARL}", "End")
+            user.click(f"End: Shared with: {CARL}")
+            user.tick("#agree")
             user.see("Nobody else may open these folders", "#sharing")
             self.assertEqual(self.list_kinds(user), [])
 
