@@ -24,6 +24,7 @@ REFUSALS = {
     "accounts update --email team@firm.example --add-alias a@firm.example --password lantern-1717": "team",
     f"accounts create --email {GONE} --no-password --alias {BOB}": BOB,
     f"accounts create --email {GONE} --no-password": "max_accounts",
+    f"forwards set {GONE} {ANN}": "max_accounts",
     """accounts create --credentials '[{"email": "cy@shop.example", "password": "lantern-1717"},"""
     """ {"email": "di@shop.example", "password_hash": "nonsense"}]'""": "hash",
     f"credentials add --primary {ANN} --email a@firm.example --password-hash nonsense": "hash",
