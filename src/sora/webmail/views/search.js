@@ -44,7 +44,8 @@ function search() {
   if (state.route.page === "mail") scope = openMailbox()?.id ?? "";
   const mailbox = state.mailboxes.get(scope);
   // A search covers one account. The field shows that it stays in a shared folder.
-  if (mailbox && isOfOthers(mailbox) && typed.trim() && !/(^|\s)in:/i.test(typed)) {
+  const namesPlace = /(^|\s)in:/i.test(typed.replace(/"[^"]*"/g, ""));
+  if (mailbox && isOfOthers(mailbox) && typed.trim() && !namesPlace) {
     typed = `${writeSearch({ ...parseSearch(""), in: mailboxPath(mailbox) })} ${typed}`;
     // The next key must find that in the field.
     changed();
