@@ -75,7 +75,7 @@ export async function changeOwnPassword(currentPassword, newPassword) {
 }
 
 /** Sign in again after the password has changed, for as long as before. */
-export function renewSignIn(password) {
+function renewSignIn(password) {
   // The sign-in page confirms the change, if it must ask for a second factor.
   pending.reason = t("access.changed");
   return signIn(state.address, password, localStorage.getItem(MARK) === STAYS).catch(() => askForSignIn(pending.reason));
