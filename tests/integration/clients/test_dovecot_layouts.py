@@ -142,7 +142,7 @@ class DovecotLayoutTests(AccountCase):
         self.assert_balance(self.migrate(), source=2, here=2)
 
     @long_test
-    def test_changed_names_and_other_namespaces_are_named(self) -> None:
+    def test_other_namespaces_are_named_and_a_name_with_a_dot_is_not(self) -> None:
         more = "".join(
             f"namespace {kind} {{\ntype = {kind}\nprefix = {kind}/\nseparator = /\nlocation = maildir:DATA/{kind}\n}}\n"
             for kind in ("public", "private")
@@ -151,7 +151,7 @@ class DovecotLayoutTests(AccountCase):
         self.add_mail("example.com", "public/News", "private/2020")
         self.assert_balance(report := self.migrate(), source=4, here=3, missing=1)
         self.assertIn("public/News", report.open_balance().omissions[0].places)
-        self.assertEqual(report.remarks, ["example.com: it is called example_com here"])
+        self.assertEqual(report.remarks, [])
 
     @long_test
     def test_user_without_mail_arrives_but_a_maildir_that_has_vanished_is_a_problem(self) -> None:

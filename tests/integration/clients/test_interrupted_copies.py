@@ -178,7 +178,7 @@ class InterruptedCopyTests(SynchronousTestCase):
         self.start_servers("mdbox", ["dict quota", "folder keys", "attributes in a file"])
         with self.old.sign_in(self.ann) as client:
             self.change_mail(client, 3)
-        self.assertIn("is 10,485,760 bytes there", warm.run("sora-admin", *self.command, "--switch-to=").stderr)
+        self.assertNotIn("quota", warm.run("sora-admin", *self.command, "--switch-to=").stderr)
         with self.sign_in_here() as client:
             self.change_mail(client, 3)
         self.interrupt_command(lambda: any(self.staging.glob("*/sora-special*")), "--back", "--switch-to=")

@@ -54,7 +54,7 @@ class LaterRecordTests(InstallationCase):
         account, domain = await self.store.accounts.read_account(address), address.partition("@")[2]
         owners = "SELECT account_id, domain FROM audit_events JOIN domains ON audit_id = domain_id WHERE address = %s"
         self.assertEqual(set(self.sql(owners, (address,))), {(account.id, domain)})
-        [traced] = await self.store.deliveries.list_deliveries(DeliveryQuery(domains=(domain,)), limit=9)
+        [traced] = await self.store.deliveries.list_deliveries(DeliveryQuery(domains=[domain]), limit=9)
         self.assertEqual((traced.mailbox, [one.mailbox for one in traced.locations]), ("INBOX", ["INBOX"]))
 
     async def test_records_stay_once_and_in_order_after_two_restores(self) -> None:

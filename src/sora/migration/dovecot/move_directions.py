@@ -111,7 +111,9 @@ class MoveTools:
         except DoveadmInterrupted:
             raise
         except PathUnreadable as error:
-            report.add_problem("Dovecot", f"its annotations cannot be read: {error}")
+            # With a dictionary `fs`, `doveadm` can crash for every user, whether there are annotations or not.
+            report.add_remark("Dovecot", f"its annotations are not copied, because they cannot be read: {error}")
+            report.open_balance().add_exception("any annotations")
             return
         if annotations:
             account = await self.run.storage.store.accounts.read_account(report.account)

@@ -58,7 +58,8 @@ SELECT added.* FROM {_ROWS_WITH_ACCOUNTS}, jsonb_populate_record(NULL::deliverie
                                     UNION ALL SELECT id, uid_validity FROM former_mailboxes) AS b
                     WHERE id = (r ->> 'mailbox_id')::bigint AND uid_validity = (r ->> 'uid_validity')::bigint LIMIT 1),
     'body_id', (SELECT id FROM bodies WHERE hash = (r #>> '{{body, 0}}')::bytea
-                   AND scope = replace(r #>> '{{body, 1}}', 'account/' || former, 'account/' || account)))) AS added
+                   AND scope IN (r #>> '{{body, 1}}', 'global', 'account/' || account, 'domain/' || domain_of(account))
+                 ORDER BY id DESC LIMIT 1))) AS added
     ON CONFLICT (id, at) DO UPDATE
    SET (account_id, mailbox_id, body_id) = (excluded.account_id, excluded.mailbox_id, excluded.body_id)
  WHERE own.account_id < 0 AND excluded.account_id > 0 OR own.body_id IS NULL AND excluded.body_id IS NOT NULL
