@@ -111,6 +111,12 @@ class WebhookClientTests(unittest.TestCase):
             self.assertIsNone(await self.post_event(), rest[:20])
         self.assertEqual(len(self.sink.requests), 6)
 
+    async def test_status_does_not_count_for_the_next_event_on_the_connection(self) -> None:
+        self.answer_with(b"HTTP/1.1 204 No Content\r\n\r\n")
+        self.assertIsNone(await self.post_event())
+        self.answer_with(b"no status\r\n\r\n")
+        self.assertEqual(await self.post_event(), "no valid answer (ParseError)")
+
     async def test_failure_has_the_status_and_retry_after(self) -> None:
         self.answer_with(b"HTTP/1.1 429 Slow Down\r\nRetry-After: 7\r\nContent-Length: 0\r\n\r\n")
         failure = await self.client.post_event(SimpleNamespace(url=self.sink.url, secrets=SECRETS), EVENT)
