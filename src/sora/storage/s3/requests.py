@@ -181,9 +181,9 @@ class S3Requests:
         self._resends = ResendBudget(settings.resend_percent)
         self._base = make_base_url(settings)
         self._is_base_proven = uses_path_style(settings)
+        """Whether a successful response has shown that `_base` is the bucket's URL."""
         self._tries_path = False
         """Whether the bucket is named in the path, because its own host name has failed."""
-        """Whether a successful response has shown that `_base` is the bucket's URL."""
         self._has_answered = False
         self._last_trouble: Exception | None = None
         """Why the latest failed attempt of any request has failed."""
