@@ -35,6 +35,12 @@ class SeedTests(unittest.SynchronousTestCase):
         self.assert_no_findings("22", steps="--only=1,2,3,4,9,11")
         self.assert_no_findings("3", steps="--only=1,2,3,4,51,74,82,119")
 
+    @long_test
+    def test_holds_and_their_records_outlast_two_restores(self) -> None:
+        """The second seed has two cells."""
+        self.assert_no_findings("42", steps="--only=1,2,3,4,85,362,379,381")
+        self.assert_no_findings("21", steps="--only=1,2,3,4,517,730,792,815,1118")
+
 
 class ShrinkingTests(unittest.SynchronousTestCase):
     def test_only_the_steps_that_a_failure_needs_remain(self) -> None:
