@@ -6,6 +6,10 @@ from sora.core.limits import FRAMED_EVENTS_MAX
 from sora.protocols.imap.framer import ImapFramer
 from sora.protocols.lmtp.framer import LmtpFramer
 from sora.protocols.managesieve.framer import ManageSieveFramer
+from sora.protocols.mta.policy import PolicyFramer
+from sora.protocols.pop3.commands import Pop3Framer
+from sora.protocols.wire.http_requests import HttpRequestReader
+from sora.servers.proxy.stepped_proxy import SteppedFramer
 
 COUNT = 2 * FRAMED_EVENTS_MAX + 5
 
@@ -32,6 +36,15 @@ class FramerBatchTests(unittest.SynchronousTestCase):
 
     def test_managesieve_commands(self):
         self.assert_batches(ManageSieveFramer, b'NOOP "%d"\r\n')
+
+    def test_lines_before_the_sign_in_at_a_proxy(self):
+        self.assert_batches(lambda: SteppedFramer(Pop3Framer().feed, lambda _: False), b"USER %d\r\n")
+
+    def test_http_requests_at_a_proxy(self):
+        self.assert_batches(HttpRequestReader, b"GET /%d HTTP/1.1\r\n\r\n")
+
+    def test_policy_requests(self):
+        self.assert_batches(lambda: PolicyFramer(request_max=100), b"size=%d\n\n")
 
     def test_imap_commands_that_were_sent_ahead_of_a_decision(self):
         framer = ImapFramer()

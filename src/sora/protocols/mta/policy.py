@@ -56,7 +56,7 @@ class PolicyFramer:
         return len(self._buffer)
 
     def feed(self, data: bytes) -> list[Event]:
-        """Process octets, and return the requests that they complete."""
+        """Process octets, and return the requests that they complete, up to `FRAMED_EVENTS_MAX`."""
         events: list[Event] = []
         if self._is_lost:
             return events
@@ -65,6 +65,9 @@ class PolicyFramer:
         while (end := _END.search(buffer, start + self._scanned, start + self._request_max + 2)) is not None:
             events.append(_parse_request(buffer[start : end.start()].removesuffix(b"\n")))
             start, self._scanned = end.end(), 0
+            if len(events) == limits.FRAMED_EVENTS_MAX:
+                self._buffer = buffer[start:]
+                return events
         self._buffer = buffer[start:]
         if len(self._buffer) >= self._request_max + 2:
             self._is_lost, self._buffer = True, b""

@@ -13,6 +13,8 @@ from typing import Final
 
 import attrs
 
+from sora.core.limits import FRAMED_EVENTS_MAX
+
 HEAD_MAX: Final = 32_768
 """Octets of a request line with its fields."""
 _ENDLESS: Final = 2**63
@@ -82,10 +84,10 @@ class HttpRequestReader:
         self._left = _ENDLESS
 
     def feed(self, data: bytes) -> list[Event]:
-        """Process octets, and return the events that they complete."""
+        """Process octets, and return the events that they complete, up to `FRAMED_EVENTS_MAX`."""
         self._held = self._held + data if self._held else data
         events: list[Event] = []
-        while self._at < len(self._held) and self._state is not _RequestState.WRONG:
+        while self._at < len(self._held) and self._state is not _RequestState.WRONG and len(events) < FRAMED_EVENTS_MAX:
             if self._left:
                 piece = self._held[self._at : self._at + self._left]
                 self._at += len(piece)

@@ -7,6 +7,7 @@ from abc import abstractmethod
 from collections.abc import Callable
 from typing import Any, Generic, TypeVar
 
+from sora.core.limits import FRAMED_EVENTS_MAX
 from sora.servers.proxy.backend_connection import BackendConnection, ChallengeSender, ForwardedCredentials
 from sora.servers.proxy.proxy_connection import ProxyConnection, ProxyServices
 
@@ -26,11 +27,14 @@ class SteppedFramer(Generic[E]):
         self._once = self._stopped = False
 
     def feed(self, data: bytes) -> list[E]:
-        """Add input; returns its events up to the first one whose result must be known before continuing."""
+        """Add input; returns its events up to the first one whose result must be known before continuing.
+
+        After `FRAMED_EVENTS_MAX` events, `feed(b"")` continues.
+        """
         ahead = self._ahead + data if self._ahead else data
         events: list[E] = []
         start = 0
-        while start < len(ahead) and not self._stopped:
+        while start < len(ahead) and not self._stopped and len(events) < FRAMED_EVENTS_MAX:
             end = ahead.find(b"\n", start) + 1 or len(ahead)
             new_events = self._feed(ahead[start:end])
             start = end
