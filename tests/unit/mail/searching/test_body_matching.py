@@ -86,6 +86,22 @@ class WindowTests(unittest.SynchronousTestCase):
 
 
 class HeaderTests(unittest.SynchronousTestCase):
+    def test_fields_beyond_the_searched_header_count_as_no_text(self):
+        self.patch(whole_text, "SEARCHED_HEADER_MAX", 100)
+        raw = b"From: kim@example.net\r\n" + b"X-Field: \xe4\r\n" * 20 + b"Subject: l\xe4te\r\n\r\nword"
+        steps = [
+            keys.TextCriterion(*step) for step in ((keys.SearchField.FROM, "kim"), (SUBJECT, "te"), (BODY, "word"))
+        ]
+        self.assertEqual(match_header(raw, steps), [True, False, None])
+        self.assertEqual(match_whole_text(raw, steps), [True, False, True])
+
+    def test_fields_of_contained_messages_beyond_the_limit_count_as_no_text(self):
+        self.patch(whole_text, "SEARCHED_FIELDS_MAX", 2)
+        posts = b"".join(b"--b\r\n\r\nSubject: topic%d\r\n\r\ntext%d\r\n" % (n, n) for n in range(3))
+        raw = b"Content-Type: multipart/digest; boundary=b\r\n\r\n" + posts
+        steps = [keys.TextCriterion(BODY, needle) for needle in ("topic1", "topic2", "text2")]
+        self.assertEqual(match_whole_text(raw, steps), [True, False, True])
+
     def test_only_the_body_decides_a_field_without_a_charset(self):
         header = "From: kim@example.net\r\nSubject: привет\r\n\r\n".encode("koi8-r")
         steps = [keys.TextCriterion(SUBJECT, "привет"), keys.TextCriterion(keys.SearchField.FROM, "bob")]
