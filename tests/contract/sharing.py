@@ -7,6 +7,7 @@ from sora.core.rights import ALL_RIGHTS, RightsEdit, RightsGrant, parse_rights
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.grants import ANYONE, AclEntry
 from sora.storage.interfaces.model import Actor, NewMailbox
+from sora.storage.postgres.accounts import grants
 from tests.contract.base import HASH, StoreContract
 
 BOB = "bob@example.org"
@@ -124,6 +125,19 @@ class SharingContract(StoreContract):
         self.assertEqual((one.row.id, one.row.name, one.owner_address), (self.work, "Work", "alice@example.org"))
         self.assertEqual(one.rights, parse_rights("lr"))
         self.assertEqual(await self.store.grants.list_shared_mailboxes(self.account), [])
+
+    async def test_listing_of_many_shared_mailboxes_pauses(self) -> None:
+        pauses = []
+
+        async def pause(*_: object) -> None:
+            pauses.append(None)
+
+        self.patch(grants, "sleep", pause)
+        await self.give(BOB, "lr")
+        for per_turn, expected in ((2, 0), (1, 1)):
+            self.patch(grants, "_MAILBOXES_PER_TURN", per_turn)
+            self.assertEqual(len(await self.store.grants.list_shared_mailboxes(self.bob)), 1)
+            self.assertEqual(len(pauses), expected)
 
     async def test_acl_entry_for_an_alias_is_stored_under_the_primary_address(self) -> None:
         await self.store.accounts.add_alias(self.bob, "robert@example.org")
