@@ -22,6 +22,7 @@ ARGUMENTS: dict[str, dict[str, Any]] = {
     "SearchSnippet/get": {"emailIds": []},
     "SieveScript/validate": {"blobId": "U1"},
     "Password/change": {"currentPassword": "a", "newPassword": "b"},
+    "Access/end": {"kind": "forward", "entry": ""},
     "Forward/change": {"targets": [], "keepCopy": True},
     "Colleague/search": {"text": "b"},
     "DeletedEmail/restore": {"ids": []},
