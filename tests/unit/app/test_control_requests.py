@@ -13,7 +13,12 @@ from sora.net.client_connection import ClientConnection
 class ConnectionRequestTests(TestCase):
     def test_kick_command_closes_only_the_connections_of_the_given_account(self) -> None:
         ann, bob = (
-            Mock(spec=ClientConnection, user=SimpleNamespace(address=f"{name}@example.org"), peer="", duration=1.0)
+            Mock(
+                spec=ClientConnection,
+                user=SimpleNamespace(address=f"{name}@example.org", permanent_id=name, master=""),
+                peer="",
+                duration=1.0,
+            )
             for name in ("ann", "bob")
         )
         for one in (ann, bob):

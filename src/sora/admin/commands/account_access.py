@@ -87,7 +87,13 @@ def access(invocation: Invocation, *, account: str, as_json: bool) -> None:
 
 @click.command(name="end-access")
 @add_account_argument()
-@click.option("--kind", type=click.Choice([kind.value for kind in AccessKind]), required=True, help="The entry's kind.")
+@click.option(
+    "--kind",
+    type=click.Choice([kind.value for kind in AccessKind]),
+    metavar="KIND",
+    required=True,
+    help="The entry's kind, as the list shows it.",
+)
 @click.option("--id", default="", help="The entry's id, if it has one.", type=RECORDED_TEXT)
 @pass_invocation
 def end_one(invocation: Invocation, *, account: str, kind: str, id: str) -> None:

@@ -391,8 +391,8 @@ class RightsTests(CliTestCase):
 
     def test_acl_grant_accepts_rights_as_words_or_letters(self) -> None:
         for text, letters in (
-            ("read", "lrs"),
-            ("Read", "lrs"),
+            ("read", "lr"),
+            ("Read", "lr"),
             ("list", "l"),
             ("write", "lrswipkxte"),
             ("all", "lrswipkxtea"),
@@ -415,7 +415,7 @@ class RightsTests(CliTestCase):
         self.assertIn("Sales", self.run_ok("shared", "list", "--domain", "example.com"))
         for name in ("Sales", "Shared/Sales"):
             self.run_ok("acl", "grant", *place, name, "--identifier", USER, "--rights", "read")
-            self.assertIn("lrs", self.run_ok("acl", "list", *place, name))
+            self.assertIn(" lr\n", self.run_ok("acl", "list", *place, name))
         self.assertEqual(
             self.run_ok("shared", "delete", *place, "Shared/Sales", "--yes"), "deleted Sales of example.com\n"
         )

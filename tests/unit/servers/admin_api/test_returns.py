@@ -50,7 +50,7 @@ class SuccessorTests(ReturnCase):
         self.assertIn((BOB, "INBOX", "lrsp"), self.read_shares())
         notice = self.read_notice("PATCH", f"/accounts/{ANN}", {"status": "active"})
         self.assertEqual(self.read_shares(), before)
-        self.assertEqual(notice, f"folders of {ANN} stay shared with {CY}")
+        self.assertEqual(notice, f"folders of {ANN} stay shared with {BOB}, {CY}")
 
     def test_right_that_was_set_after_the_leaving_outlasts_the_return(self) -> None:
         self.leave(successor=BOB, open_folders=True)

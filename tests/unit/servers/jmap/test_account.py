@@ -118,6 +118,7 @@ class FixedPasswordTests(JmapTestCase):
                 "minPasswordLength": 8,
                 "mayCreateAppPassword": True,
                 "maySearchColleagues": False,
+                "hasOwnReadMarks": False,
             },
         )
 

@@ -34,6 +34,7 @@ RIGHTS = (
     ("Identity", "get changes", "set"),
     ("EmailSubmission", "get changes query queryChanges set", ""),
     ("MDN", "parse send", ""),
+    ("Access", "", "get end"),
     ("AddressBook", "", "get changes set"),
     ("AppPassword", "", "get changes set"),
     ("Colleague", "", "search"),

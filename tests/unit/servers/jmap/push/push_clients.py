@@ -84,7 +84,9 @@ class WebSocketClient:
 
     def send(self, *events: Event) -> None:
         octets = b"".join(bytes(self.connection.send(event)) for event in events)
-        self.protocol.dataReceived(octets)
+        # A real transport reads nothing after it was closed.
+        if not self.transport.disconnecting:
+            self.protocol.dataReceived(octets)
         self.clock.pump([0] * (len(octets) // PIECE_SIZE))
 
     def send_json(self, type: str, **members: Any) -> None:
