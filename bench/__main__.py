@@ -11,6 +11,7 @@ from pathlib import Path
 
 import attrs
 
+from bench.duties import run_duty_benchmark
 from bench.installation import run_installation_benchmark
 from bench.instructions import run_instruction_count
 from bench.machine import count_processors, describe_machine, read_load_averages
@@ -94,6 +95,9 @@ def _parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
     installation.add_argument("--mbox", type=Path, metavar="FILE", help="the stored mail (default: 12 MB, generated)")
     counts = parser.add_argument_group("the instructions of store, append, multiappend, deliver and phone")
     counts.add_argument("--instructions", action="store_true", help="count them; with --only, --settings, --checkout")
+    counts.add_argument("--blocked-senders", type=int, default=0, metavar="N", help="the domain blocks so many senders")
+    duties = parser.add_argument_group("an administrator's duties: the list of accounts, and the removal of a message")
+    duties.add_argument("--duties", action="store_true", help="measure them; with --workers")
     webhooks = parser.add_argument_group("webhooks: their delay, a dead receiver, and its backlog")
     webhooks.add_argument("--webhooks", action="store_true", help="measure this; with --rounds, --workers, --checkout")
     options = parser.parse_args(arguments)
@@ -188,6 +192,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return run_installation_benchmark(options)
     if options.instructions:
         return run_instruction_count(options)
+    if options.duties:
+        return run_duty_benchmark(options)
     if options.webhooks:
         return run_webhook_benchmark(options)
     if options.list:

@@ -27,6 +27,7 @@ from bench.workloads.deliveries import SMALL, message_numbers
 
 _READER, _RECIPIENT = 1, 2
 _INBOX_SIZE = 200
+_BLOCKED_AT_ONCE = 1_000
 _QUIET_SECONDS = 10
 """Time for the last rounds of the jobs."""
 
@@ -71,6 +72,12 @@ def _fill_inbox(server: CountedSoraServer) -> Measurement:
     measurement.fill_inboxes([_READER], _INBOX_SIZE)
     measurement.close_connections()
     return measurement
+
+
+def _block_senders(server: CountedSoraServer, count: int) -> None:
+    senders = [f"spam{number}.example" for number in range(count)]
+    for start in range(0, count, _BLOCKED_AT_ONCE):
+        server.run_command("senders", "block", "--domain", "example.org", *senders[start : start + _BLOCKED_AT_ONCE])
 
 
 def _warm_up(server: CountedSoraServer, measurement: Measurement, names: list[str]) -> None:
@@ -134,6 +141,7 @@ def run_instruction_count(options: argparse.Namespace) -> int:
         try:
             server.set_up()
             server.follow_guides()
+            _block_senders(server, options.blocked_senders)
             measurement = _fill_inbox(server)
             server.restart_under_callgrind()
             # Valgrind 3.19 cannot deliver the SIGCHLD for a paused child to the fork server, and ends it.

@@ -131,7 +131,7 @@ class SoraServer(Server):
         with urllib.request.urlopen(urllib.request.Request(url, headers=headers), timeout=60) as answer:
             return str(json.load(answer)["primaryAccounts"]["urn:ietf:params:jmap:mail"])
 
-    def set_up(self) -> None:
+    def set_up(self, user_count: int = USER_COUNT) -> None:
         """Start the server with an empty state directory and create its users."""
         self.state.mkdir()
         # PostgreSQL, which does not run as root, must be able to enter.
@@ -139,7 +139,7 @@ class SoraServer(Server):
             path.chmod(0o755)
         self._certificate, self._key = make_certificate(self.directory)
         self.start()
-        self.add_users(1, USER_COUNT)
+        self.add_users(1, user_count)
 
     def start(self) -> None:
         """Write the configuration and start the server."""

@@ -319,6 +319,37 @@ act_as_thief() {
     sora-admin acl grant --email bob@example.org --mailbox INBOX --identifier ann@example.org --rights read
 }
 
+# submit_from SENDER FROM SUBJECT RECIPIENT...
+submit_from() {
+    python3 - "$@" <<'END'
+import smtplib, sys
+sender, author, subject, *recipients = sys.argv[1:]
+with smtplib.SMTP("127.0.0.1", 25, "mail.example.net", source_address=("127.0.0.2", 0)) as smtp:
+    smtp.sendmail(sender, recipients, f"From: {author}\r\nSubject: {subject}\r\n\r\nHello\r\n")
+END
+    wait_for sh -c "sora-admin messages trace --sender $1 --recipient ${*: -1} | grep 'stored in'"
+}
+
+receive_phishing() {
+    submit_from billing@partner.example billing@partner.example Invoice ann@example.org
+    submit_from x@forger.example billing@partner.example 'Our new bank account' ann@example.org bob@example.org
+    wait_for sh -c 'sora-admin messages trace --sender x@forger.example --recipient ann@example.org'
+}
+
+find_forged_group() {
+    sora-admin messages remove --sender billing@partner.example --since 2h --json 2> /dev/null |
+        jq -r '.groups[] | select(.sender == "x@forger.example") | .id'
+}
+
+expect_only_real_invoice() {
+    in_mailbox ann@example.org INBOX "assert len(imap.search(None, 'FROM partner')[1][0].split()) == 1"
+    in_mailbox ann@example.org INBOX "assert imap.search(None, 'SUBJECT Invoice')[1][0]"
+}
+
+receive_blocked_mail() {
+    submit_from billing@partner-billing.example billing@partner-billing.example Pay bob@example.org
+}
+
 # ---------------------------------------------------------------- losses
 
 wait_for_journal() {

@@ -17,7 +17,8 @@ READING_COMMANDS = (
     "audit; auth-cache status; backends list; cache stats; cells list; cells show; check; cluster status; "
     "config check; organisations list; organisations show; "
     "config show; connections list; credentials list; credentials show; domains list; export-maildir; "
-    "forwards list; forwards show; "
+    "forwards list; forwards list-outside; forwards show; messages removals; senders list; "
+    "teams signature; "
     "groups list; health; mailboxes deleted; mailboxes list; masters list; masters uses; messages deleted; "
     "messages trace; migrate version; providers show; quota show; relay list; relay show; relay stats; "
     "second-factor show; send-as list; shared list; sieve check; sieve explain; sieve list; sieve log; sieve show; "
@@ -84,6 +85,12 @@ NOT_STEPS = {
     ),
     "ends ways out that the model does not have; test_securing.py sets each of them on a real server": (
         "accounts end-access; accounts secure; POST /accounts/{email}/access/end; POST /accounts/{email}/secure"
+    ),
+    "applies rules and removals that the model does not have; test_duties.py runs each on a real server": (
+        "accounts auto-reply; accounts set-name; forwards allow-outside; forwards end-outside; "
+        "forwards forbid-outside; messages remove; messages undo-removal; senders block; senders unblock; "
+        "POST /messages/remove; POST /removals/{id}/undo; PATCH /domains/{domain}/blocked-senders; "
+        "PUT /domains/{domain}/forward-ban; DELETE /accounts/{email}/outside-forward"
     ),
     "ends one token; the steps end sign-ins by password or by account": "POST /auth/logout; DELETE /auth/sessions/{id}",
 }

@@ -23,7 +23,7 @@ CASES = (
 NAMED_CASES = re.compile(r"(?m)^##.*\bcase (C\d+(?:, C\d+)*)")
 """The cases that the first lines of a dialog name."""
 CLIENTS = tuple(f"C{number}" for number in range(1, 21))
-PROMISES = tuple(f"P{number}" for number in range(1, 18))
+PROMISES = tuple(f"P{number}" for number in range(1, 19))
 
 
 def missing(text: str) -> list[str]:

@@ -19,7 +19,7 @@ import attrs
 import click
 
 from sora.admin.audit_rules import UnrecordedOption
-from sora.core.control_characters import replace_control_characters
+from sora.core.control_characters import make_plain_line
 
 T = TypeVar("T")
 _CONTROLS: Final = re.compile(
@@ -39,7 +39,7 @@ _JSON_KEY: Final = "sora.admin.json"
 
 def make_visible(text: str) -> str:
     """Return text from other parties as one printable line, so that it cannot control the terminal."""
-    return _CONTROLS.sub(" ", replace_control_characters(text))
+    return make_plain_line(text)
 
 
 def _is_json_wanted() -> bool:

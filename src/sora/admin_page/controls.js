@@ -45,7 +45,7 @@ export function checkbox(label, holder, name, id = nothing) {
     @change=${(event) => update(holder, name, event.target.checked)}><span>${label}</span></label>`;
 }
 
-/** `options` are pairs of a value and its text. */
+/** `options` are pairs of a value and its text. @param {string | typeof nothing} [id] */
 export function select(label, holder, name, options, id = nothing) {
   return html`<label>${label}<select id=${id} @change=${(event) => update(holder, name, event.target.value)}>
     ${options.map(([value, text]) => html`<option value=${value} .selected=${live(value === holder[name])}>${text}</option>`)}

@@ -4,6 +4,7 @@ import { call, ignoreMissing } from "./calls.js";
 import { describeWaiting, field, PAGE, PagedList, select, tag } from "./controls.js";
 import { changed, doing, makeAccountLink, sentence, when } from "./page.js";
 import { nameMailbox } from "./profile-cards.js";
+import { openRemoval, openRemovals } from "./removal.js";
 import { html } from "./webmail/templates.js";
 import { t } from "./webmail/texts/texts.js";
 import { mediumDate } from "./webmail/times.js";
@@ -14,11 +15,13 @@ const RULE_LINES_MAX = 12;
 const DOMAIN = /^@?[^\s@.]+(\.[^\s@.]+)+$/;
 
 // The database keeps the reasons of a delivery only as texts, also those that earlier releases have stored. So these
-// texts are a format: `mail/delivery/list_delivery.py` and `describe_action` in `sieve/actions.py` write it.
+// texts are a format: `list_delivery.py`, `script_outcome.py` and `describe_action` in `sieve/actions.py` write it.
 const FORWARDED = "forwarded";
 const HAS_ANOTHER_COPY = "the account has another copy";
 const NOT_FORWARDED = /^not forwarded to all targets: (.*)/;
 const REDIRECTED = /^redirect to (.+)$/;
+const BLOCKED = /^file into \\Junk \(blocked sender (\S+):1\)$/;
+const FORBIDDEN = /^not sent, because the domain forbids forwards outside the organisation: (.+)$/;
 /** The actions of filters, with the text for each. */
 const ACTIONS = [
   [/^file into (.+?)(?: with .*)?$/, "trace.filed"],
@@ -72,6 +75,8 @@ async function search() {
   return "";
 }
 
+const reloadResults = async () => deliveries.isLoaded && deliveries.load();
+
 /** Return the lines of a script from the condition before a line up to that line. */
 async function readRule(email, script, line) {
   const lines = (await call("script", {}, { ids: [email, script] })).split(/\r?\n/).slice(0, line).slice(-RULE_LINES_MAX);
@@ -90,6 +95,8 @@ function describeAction(delivery, reason) {
   if (reason === HAS_ANOTHER_COPY) return ["copy", t("trace.duplicate")];
   const [, why] = NOT_FORWARDED.exec(reason) ?? [];
   if (why) return ["junk", t("trace.not-forwarded", { reason: why })];
+  if (BLOCKED.test(reason)) return ["junk", sentence("trace.blocked", { entry: BLOCKED.exec(reason)[1] })];
+  if (FORBIDDEN.test(reason)) return ["junk", sentence("trace.forbidden", { target: FORBIDDEN.exec(reason)[1] })];
   const [, words = reason, script, line] = /^(.*) \((.+):(\d+)\)$/s.exec(reason) ?? [];
   const [pattern, key] = ACTIONS.find(([one]) => one.test(words)) ?? [];
   const text = key ? sentence(key, { target: nameMailbox((pattern.exec(words)[1] ?? "").replace(/^\\/, "")) }) : words;
@@ -140,8 +147,8 @@ function listEvents(delivery) {
   const folder = nameMailbox(mailbox ?? "?");
   const places = [...new Set(now.map((one) => one.mailbox))];
   const isStored = outcome === "stored" || outcome === "duplicate";
-  const deletion =
-    removed && sentence(removed.by ? "trace.deleted" : "trace.expired", { who: removed.by, date: mediumDate(removed.at) });
+  const deletionKey = removed?.is_removal ? "trace.removed" : removed?.by ? "trace.deleted" : "trace.expired";
+  const deletion = removed && sentence(deletionKey, { who: removed.by, date: mediumDate(removed.at) });
   return [
     delivery.original_recipient && ["forward", sentence("trace.written-to", { recipient: delivery.original_recipient })],
     ...delivery.filtered.map((reason) => describeAction(delivery, reason)),
@@ -155,7 +162,7 @@ function listEvents(delivery) {
     !delivery.email && ["help", t("trace.mistyped")],
     removed && [
       "trash",
-      html`${deletion} ${when(!places.length, () => html`<a href=${makeAccountLink(delivery.email)}>${t("trace.restore")}</a>`)}`,
+      html`${deletion} ${when(!places.length && !removed.is_removal, () => html`<a href=${makeAccountLink(delivery.email)}>${t("trace.restore")}</a>`)}`,
     ],
     places.length && [
       "folder",
@@ -220,7 +227,10 @@ function results() {
       ${when(isRecipientUnknown, () => html`<p>${sentence("trace.unknown",
         { email: sought.recipient })}</p>`)}<p>${t("trace.none")}</p></div>`;
   }
-  return html`${when(waiting.more, () => html`<p class="about">${t("trace.more-waiting")}</p>`)}
+  const canRemove = (sought.sender || sought.message_id) && deliveries.rows.some((one) => !one.outgoing);
+  return html`${when(canRemove, () => html`<div class="buttons"><button type="button" id="find-copies" class="outlined"
+      @click=${doing(() => openRemoval(sought, reloadResults))}>${t("removal.title")}…</button></div>`)}
+    ${when(waiting.more, () => html`<p class="about">${t("trace.more-waiting")}</p>`)}
     <ul id="stories" class="lines">${stories}</ul>${when(deliveries.next !== null, () => deliveries.footer(""))}`;
 }
 
@@ -247,7 +257,9 @@ export const traceSection = {
       ["1", t("trace.day")],
       ["7", t("trace.week")],
     ];
-    return html`<div class="head"><h1>${t("section.trace")}</h1></div>
+    return html`<div class="head"><h1>${t("section.trace")}</h1><div class="head-buttons">
+        <button type="button" id="list-removals" class="outlined" @click=${doing(() => openRemovals(reloadResults))}>${t("removal.list")}</button>
+      </div></div>
       <form id="trace-form" class="card filters" role="search" @submit=${doing(search)}>
         ${field(t("trace.sender"), form, "sender", { id: "sender" })}${field(t("recipient"), form, "recipient", { id: "recipient" })}
         ${field("Message-ID", form, "message_id", { id: "message-id" })}${select(t("period"), form, "days", periods)}

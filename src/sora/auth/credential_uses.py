@@ -1,7 +1,7 @@
-"""Records in the background when credentials were last used, in batches that do not delay sign-ins."""
+"""Records in the background when credentials and accounts were last used, in batches that do not delay sign-ins."""
 
 from collections.abc import Awaitable, Callable, Collection
-from typing import Final
+from typing import Final, Generic, TypeVar
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
@@ -9,6 +9,7 @@ from twisted.logger import Logger
 from sora import aio
 from sora.core.errors import SoraError
 
+K = TypeVar("K", int, str)
 RECORD_INTERVAL: Final = 300.0
 """Minimum seconds between two records of the same credential."""
 BATCH_DELAY: Final = 10.0
@@ -17,19 +18,19 @@ REMEMBERED_USES_MAX: Final = 100_000
 """Number of credentials whose last record is remembered; beyond that, some are recorded more often."""
 
 
-class CredentialUseRecorder:
-    """Collects used credentials; `tell` writes a batch of their IDs."""
+class CredentialUseRecorder(Generic[K]):
+    """Collects the ids of used credentials, or the addresses of used accounts; `tell` writes a batch of them."""
 
     log = Logger()
 
-    def __init__(self, tell: Callable[[Collection[int]], Awaitable[None]], clock: IReactorTime) -> None:
-        self._store = tell
+    def __init__(self, tell: Callable[[Collection[K]], Awaitable[None]], clock: IReactorTime) -> None:
+        self._store: Callable[[Collection[K]], Awaitable[None]] = tell
         self._clock = clock
-        self._stored_at: dict[int, float] = {}
-        self._credentials_used: set[int] = set()
+        self._stored_at: dict[K, float] = {}
+        self._credentials_used: set[K] = set()
         self._timer: IDelayedCall | None = None
 
-    def record_use(self, secret: int) -> None:
+    def record_use(self, secret: K) -> None:
         """Record that a credential was used now."""
         now = self._clock.seconds()
         stored_at = self._stored_at.get(secret)

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 import attrs
 
 from sora.core.errors import NotPermitted
+from sora.core.senders import is_inside
 from sora.mail.delivery.forwards import ForwardEditor
 from sora.self_service.caller import SignedInCaller
 from sora.storage.interfaces.audit_trail import AuditEvent, RecordedOperation
@@ -19,6 +20,8 @@ class OwnForward:
     keep_copy: bool
     permitted: str
     """Where the user may forward mail: `anywhere`, `domain` or `never`."""
+    only_to_domains: tuple[str, ...] | None
+    """The organisation's domains, if new targets, redirects and notifications must be in one of them."""
 
 
 async def read_own_forward(user: SignedInCaller) -> OwnForward:
@@ -28,9 +31,17 @@ async def read_own_forward(user: SignedInCaller) -> OwnForward:
         await ForwardEditor(user.services.accounts, rules).read_forward(user.account),
         rules.user_forwards,
     )
+    domains = await user.services.account_store.mail_rules.find_forward_limit(user.address)
     if stored is None:
-        return OwnForward((), True, permitted)
-    return OwnForward(tuple(target.address for target in stored.targets), stored.keep_copy, permitted)
+        return OwnForward((), True, permitted, domains)
+    return OwnForward(tuple(target.address for target in stored.targets), stored.keep_copy, permitted, domains)
+
+
+def _refuse_new_outside_targets(present: OwnForward, targets: Sequence[str]) -> None:
+    if present.only_to_domains is not None:
+        for target in sorted({*targets} - {*present.targets}):
+            if not is_inside(target, present.only_to_domains):
+                raise NotPermitted(f"your organisation forbids forwards to outside addresses, such as {target}")
 
 
 async def store_own_forward(user: SignedInCaller, targets: Sequence[str], *, keep_copy: bool) -> OwnForward:
@@ -38,6 +49,7 @@ async def store_own_forward(user: SignedInCaller, targets: Sequence[str], *, kee
     if user.holder.credential is not None and not user.holder.is_owner:
         # The forward would outlast the app password, and those of a list are given to its readers.
         raise NotPermitted("sign in with the account's main password to change the forward")
+    _refuse_new_outside_targets(await read_own_forward(user), targets)
     rules = user.services.forward_rules
     organisation = await user.services.domains.find_organisation(user.address)
 

@@ -29,6 +29,8 @@ class Action:
     line: int = 0
     script: str = ""
     """The script's name."""
+    is_by_server: bool = attrs.field(default=False, eq=False)
+    """Set for a redirect or a notification that no script of the user has a part in."""
 
 
 @attrs.frozen(kw_only=True)

@@ -40,7 +40,7 @@ class NamedRowTests(DatabaseTests):
             statement for module in modules if module is not directory for statement in list_statements(module)
         ]
         self.assertIn(LOGIN_LOOKUP.for_one, statements)
-        self.assert_columns_match([*statements, deliveries._make_trace_statement(())])
+        self.assert_columns_match([*statements, deliveries._make_trace_statement("true")])
 
     def test_row_classes_of_the_cell_directory_have_the_columns_of_their_statements(self) -> None:
         deltas = [path.read_text() for path in sorted(Path(directory.__file__).parent.glob("deltas/*.sql"))]

@@ -104,8 +104,8 @@ class TerminalTests(unittest.SynchronousTestCase):
             for line in file.read_text().splitlines()
             if writes.search(line) and file.name != "terminal.py"
         ]
-        # These write no user input, only figures, a line end and a byte-order mark.
-        constant = ("\\r\\x1b[K", "echo(err=True)", 'write("\\ufeff")')
+        # These write only figures, a line end, a byte-order mark, and rows whose cells are sanitized.
+        constant = ("\\r\\x1b[K", "echo(err=True)", "write(BYTE_ORDER_MARK)", "write(format_csv_rows(")
         self.assertEqual([one for one in found if not any(text in one for text in constant)], [])
 
     def test_cli_shows_a_progress_bar_only_on_a_terminal(self) -> None:

@@ -23,7 +23,7 @@ from tests.unit.servers.admin_api.api_case import ApiTestCase
 SECRET = "geheim" * 10
 PRIVATE = re.compile(
     r".*\.(password|password_hash|key|chain|script|reply.*|vacation_(text|subject)|version)|.*(profile|account)\.name"
-    r"|.*webhook\.url"
+    r"|.*webhook\.url|.*\.team_signature"
 )
 """The parameters whose values must not be recorded, as `operation.parameter`."""
 SAMPLES = (
@@ -94,6 +94,8 @@ class AllOperationsTests(RunnerCase):
         samples = {
             name: ["http://127.0.0.1:9/" * (name == "url") + SECRET]
             if PRIVATE.fullmatch(f"{operation.name}.{name}")
+            else [[SECRET]]
+            if name == "copies"
             else make_samples(parameter.kind)
             for name, (parameter, _) in parameters.items()
         }

@@ -951,6 +951,11 @@ class NamelessTokenTests(LoginTestCase):
             self.failureResultOf(self.send_token(f"old {number}", f"203.0.113.{number}"), AuthenticationFailed)
         self.successResultOf(self.send_token("valid"))
 
+    def test_oauth_token_counts_as_a_sign_in_of_its_account(self) -> None:
+        self.successResultOf(self.send_token("valid"))
+        self.clock.advance(60)
+        self.assertEqual(self.store.sql("SELECT count(*) FROM last_sign_ins"), [(1,)])
+
     def test_outage_of_the_oauth_issuer_does_not_throttle_later_logins(self) -> None:
         for number in range(30):
             self.failureResultOf(self.send_token(f"unanswered {number}", f"203.0.113.{number}"), IssuerUnavailable)

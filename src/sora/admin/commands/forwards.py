@@ -2,11 +2,13 @@
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from typing import Final
 
 import click
 
 from sora.admin.audit_rules import reads_only
 from sora.admin.client.operation_caller import OperationCaller
+from sora.admin.command_group import LazyCommandGroup
 from sora.admin.commands.accounts import warn_of_refused_domains
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import domain_callback, new_address_callback
@@ -156,7 +158,15 @@ def _change_targets(invocation: Invocation, email: str, change: TargetChange, **
     return forward
 
 
-@click.group()
+_COMMAND_LOCATIONS: Final = {
+    "allow-outside": "commands.mail_rules:allow_outside",
+    "end-outside": "commands.mail_rules:end_outside",
+    "forbid-outside": "commands.mail_rules:forbid_outside",
+    "list-outside": "commands.mail_rules:list_outside",
+}
+
+
+@click.group(commands=LazyCommandGroup(_COMMAND_LOCATIONS))
 def forwards() -> None:
     """Manage forwards and lists: addresses whose mail goes to others."""
 

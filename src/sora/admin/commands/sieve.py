@@ -229,9 +229,6 @@ def explain(
             if recipient_row is None:
                 raise NoSuchAccount(f"no account has the address {email}")
             filer = services.make_filer(traced=True)
-            chain = await filer.programs.find_chain(_replace_script(recipient_row, text), text)
-            if chain.invalid is not None:
-                return chain.invalid
             arrival, arrived = await make_trial_arrival(
                 storage.store.accounts,
                 recipient_row,
@@ -241,6 +238,10 @@ def explain(
                 address=email,
                 hostname=services.hostname,
             )
+            trial = attrs.evolve(arrival, recipient=_replace_script(recipient_row, text))
+            chain = await filer.find_chain(trial, await services.appender.describe_message(arrived), text)
+            if chain.invalid is not None:
+                return chain.invalid
             return await filer.run_chain(chain, arrival, arrived, traced=True, records_failures=False)
         finally:
             parsing.stop()

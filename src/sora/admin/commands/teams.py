@@ -4,9 +4,9 @@ from collections.abc import Sequence
 
 import click
 
-from sora.admin.audit_rules import RECORDED_TEXT, reads_only
+from sora.admin.audit_rules import PRIVATE_TEXT, RECORDED_TEXT, reads_only
 from sora.admin.client.operation_caller import OperationCaller
-from sora.admin.invocation import Invocation, pass_invocation
+from sora.admin.invocation import Invocation, exit_refused, pass_invocation
 from sora.admin.parameters import address_callback, domain_callback, new_address_callback
 from sora.admin.terminal import confirm, json_option, print_json, print_note, print_rows, print_text, yes_option
 from sora.administration.operations.sending_rights import (
@@ -128,6 +128,23 @@ def remove(invocation: Invocation, *, email: str, members: list[str], as_json: b
     team = invocation.call(update_team, email=email, removed_members=members)
     _print_team(team, as_json=as_json)
     _note_remaining_senders(team.email, members, team.people)
+
+
+@reads_only(unless="text")
+@teams.command()
+@address_argument
+@click.option("--set", "text", metavar="TEXT", type=PRIVATE_TEXT, help="The new signature; '' for none.")
+@pass_invocation
+def signature(invocation: Invocation, *, email: str, text: str | None) -> None:
+    """Show or set the signature of a team. A member's own one for the team's address wins."""
+    from sora.administration.operations.profile_changes import update_profile
+    from sora.administration.operations.profiles import get_profile
+
+    if text is not None:
+        profile = invocation.call(update_profile, email=email, team_signature=text)
+    elif not (profile := invocation.call(get_profile, email=email)).is_team:
+        exit_refused(f"{email} is not a team mailbox")
+    print_text(profile.team_signature or f"{profile.account.email} has no signature")
 
 
 @reads_only()

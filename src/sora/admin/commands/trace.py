@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import click
 
-from sora.admin.audit_rules import reads_only
+from sora.admin.audit_rules import RECORDED_TEXT, F, reads_only
 from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.invocation import REFUSED, Invocation, pass_invocation
 from sora.admin.parameters import address_callback, moment_callback
@@ -32,18 +32,32 @@ def _parse_recipient(context: click.Context, parameter: click.Parameter, value: 
     return address
 
 
+_CONDITION_OPTIONS: Final = (
+    click.option("--queue-id", help="The queue ID of the message, as in Postfix's log.", type=RECORDED_TEXT),
+    click.option("--message-id", help="The Message-ID, with or without brackets.", type=RECORDED_TEXT),
+    click.option(
+        "--recipient",
+        callback=_parse_recipient,
+        help="Any address of an account, a mistyped address, or one of another server.",
+    ),
+    click.option(
+        "--sender", help="The address in From or the envelope sender, or the domain of either.", type=RECORDED_TEXT
+    ),
+    click.option("--since", callback=moment_callback, help="Only deliveries since then: 2h, 2026-12-31."),
+    click.option("--until", callback=moment_callback, help="Only deliveries before then (UTC)."),
+)
+
+
+def add_condition_options(command: F) -> F:
+    """Give a command the options that select deliveries."""
+    for option in reversed(_CONDITION_OPTIONS):
+        command = option(command)
+    return command
+
+
 @reads_only()
 @click.command()
-@click.option("--queue-id", help="The queue ID of the message, as in Postfix's log.")
-@click.option("--message-id", help="The Message-ID, with or without brackets.")
-@click.option(
-    "--recipient",
-    callback=_parse_recipient,
-    help="Any address of an account, a mistyped address, or one of another server.",
-)
-@click.option("--sender", help="The address in From or the envelope sender, or the domain of either.")
-@click.option("--since", callback=moment_callback, help="Only deliveries since then: 2h, 2026-12-31.")
-@click.option("--until", callback=moment_callback, help="Only deliveries before then (UTC).")
+@add_condition_options
 @click.option(
     "--limit", type=click.IntRange(1, 1_000), default=100, show_default=True, help="The maximum number of entries."
 )
@@ -122,6 +136,7 @@ def _print_message(message: TracedMessage) -> None:
         print_text(f"    now in {make_visible(position.mailbox)}, UID {position.uid}")
     if message.removed is not None:
         by = make_visible(message.removed.by) or "the server"
-        print_text(f"    deleted {message.removed.at:%Y-%m-%d %H:%M:%S} by {by} ({message.removed.protocol})")
+        how = f"removal {message.removed.session}" if message.removed.is_removal else message.removed.protocol
+        print_text(f"    deleted {message.removed.at:%Y-%m-%d %H:%M:%S} by {by} ({how})")
     if message.next_step:
         print_text(f"    {make_visible(message.next_step)}")

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from sora import aio
 from sora.administration.account_status import change_status, refuse_own_account
 from sora.administration.caller import AdministrationCaller
 from sora.administration.cells import list_domain_services, list_visible_services
@@ -45,7 +44,7 @@ def _make_listing(
         scripts=caller.services.scripts.inspector,
         connections=connections.entries,
         now=caller.current_time,
-        pause=lambda: aio.sleep(caller.services.clock, 0),
+        pause=caller.services.pause,
         accepts_certificates=caller.services.configured.features.get("client_certificates", False),
     )
 

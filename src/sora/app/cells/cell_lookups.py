@@ -286,6 +286,18 @@ class AllCellsSignIns:
         await aio.gather([aio.start(record(cell)) for cell in by_cell])
 
     @returns_deferred
+    async def record_sign_ins(self, addresses: Collection[str]) -> None:
+        """Record sign-ins, each in the cell of its account."""
+        by_cell: dict[str | None, list[str]] = {}
+        for address in addresses:
+            by_cell.setdefault(await self._cells.router.find_cell(address), []).append(address)
+
+        def record(cell: str | None) -> Awaitable[None]:
+            return self._query_cell(cell, lambda accounts: accounts.record_sign_ins(by_cell[cell]))
+
+        await aio.gather([aio.start(record(cell)) for cell in by_cell])
+
+    @returns_deferred
     async def link_provider(self, login: LoginAccount, link: ProviderLink, issued_before: float = math.inf) -> bool:
         """Link an account with a user of a provider, in the account's cell."""
         cell = await self._cells.router.find_cell(login.address) if login.is_elsewhere else None

@@ -88,6 +88,7 @@ class AdminPageAuthentication:
             now=time.time,
             is_feed_current=lambda: False,
             key=TokenSigningKey(store.accounts, purpose=b"admin page"),
+            record_use=self._authenticator.sign_in_recorder.record_use,
             token_lifetime=IDLE_MAX,
             age_max=AGE_MAX,
         )

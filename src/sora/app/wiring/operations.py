@@ -109,6 +109,7 @@ def make_api_services(
         ask_processes=ask_processes,
         clock=reactor,
         credentials_max=configuration.auth.credentials_max,
+        delivery_retention=configuration.cleanup.delivery_retention,
         hostname=hostname,
         configured=find_enabled_features(configuration),
         read_schema=partial(_read_schema, configuration, reactor),

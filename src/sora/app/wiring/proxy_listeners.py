@@ -379,6 +379,9 @@ class _NoAccounts:
     def record_credential_uses(self, credentials: Collection[int]) -> "Deferred[None]":
         return succeed(None)
 
+    def record_sign_ins(self, addresses: Collection[str]) -> "Deferred[None]":
+        return succeed(None)
+
     def link_provider(
         self, login: LoginAccount, link: ProviderLink, issued_before: float = math.inf
     ) -> "Deferred[bool]":

@@ -128,7 +128,7 @@ def _make_gate(
     )
 
 
-def _make_sessions(process: ServerServices, server: ServerSection) -> TokenSessions:
+def _make_sessions(process: ServerServices, server: ServerSection, authenticator: Authenticator) -> TokenSessions:
     store = process.store
     return TokenSessions(
         store.sessions,
@@ -136,6 +136,7 @@ def _make_sessions(process: ServerServices, server: ServerSection) -> TokenSessi
         now=time.time,
         is_feed_current=lambda: store.feed.is_connected,
         key=process.token_key,
+        record_use=authenticator.sign_in_recorder.record_use,
         secret=None if server.jwt_secret is None else server.jwt_secret.reveal(),
         token_lifetime=server.token_duration,
         age_max=server.session_duration,
@@ -167,7 +168,7 @@ def _make_user_services(
         event_listeners=event_listeners,
         # Signing in, and passwords
         gate=gate,
-        sessions=_make_sessions(process, server),
+        sessions=_make_sessions(process, server, gate.authenticator),
         account_store=store,
         find_connections=own_connections.find_connections,
         accounts=store.accounts,

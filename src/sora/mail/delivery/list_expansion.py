@@ -45,6 +45,7 @@ class ForwardObstacle:
 
 
 SPAM_OBSTACLE: Final = ForwardObstacle("it is spam")
+_BLOCKED_OBSTACLE: Final = ForwardObstacle("its sender is blocked")
 _LOOP_OBSTACLE: Final = ForwardObstacle("its forward is a loop")
 
 
@@ -94,6 +95,16 @@ class ExpandedTargets:
         if self.owner.has_organisation_limit and self.has_relay and not is_for_successor:
             return False
         return self.owner.organisation_state.rules.sends_mail and self.owner.state is not AccountState.SUSPENDED
+
+    def pass_on_block(self, owner: RecipientRow, entry: str) -> None:
+        """Keep the members whose copies are sure to go to Junk. A queued copy meets only its own domain's rules."""
+        suffix, count = f"@{owner.address.rpartition('@')[2]}", len(self.here) + len(self.moving) + len(self.elsewhere)
+        colleagues = [one for one in self.here if one.recipient.organisation == owner.organisation]
+        self.here = [attrs.evolve(one, blocked_as=entry) for one in colleagues]
+        self.moving = [one for one in self.moving if one.address.endswith(suffix)]
+        self.elsewhere = [one for one in self.elsewhere if one.address.endswith(suffix)]
+        if self.outside or len(self.here) + len(self.moving) + len(self.elsewhere) < count:
+            self.outside, self.obstacle = [], _BLOCKED_OBSTACLE
 
     def relay_other_domains(self, owner: str) -> None:
         """Treat the members outside the domain of the forward's `owner` as outside, so that copies pass the gate."""
@@ -157,20 +168,26 @@ class ListExpansion:
         targets = ExpandedTargets((*path, row.permanent_id), owner.original_recipient or owner.envelope_recipient, row)
         targets.is_for_one = not forward.is_list and len(forward.targets) == 1
         targets.has_relay = self._services.rules.has_relay
-        targets.obstacle = self._find_obstacle(row, decision, len(path))
+        targets.obstacle = self._find_obstacle(row, forward, decision, len(path))
         if targets.obstacle is None:
             targets.elsewhere += await self._select_spread_groups(forward.targets)
             await self._sort_targets(forward.targets, targets)
             if self._delivery.envelope.supplier:
                 targets.relay_other_domains(row.address)
+            if decision.blocked_as:
+                targets.pass_on_block(row, decision.blocked_as)
             await self.add_accounts(targets.here, targets.path)
         return ExpandedForward(owner, forward, received, decision, targets)
 
-    def _find_obstacle(self, owner: RecipientRow, decision: FilingDecision, depth: int) -> ForwardObstacle | None:
+    def _find_obstacle(
+        self, owner: RecipientRow, forward: ForwardRow, decision: FilingDecision, depth: int
+    ) -> ForwardObstacle | None:
         """Return why no target may get the message, or None."""
         if depth >= self._services.rules.max_forward_depth:
             return ForwardObstacle("it has passed max_forward_depth forwards")
-        if decision.is_spam and not is_marked_as_spam(self.header):
+        if decision.blocked_as and not forward.is_list:
+            return _BLOCKED_OBSTACLE
+        if decision.is_spam and not (decision.blocked_as or is_marked_as_spam(self.header)):
             # The filters of members would not recognise it.
             return SPAM_OBSTACLE
         reason = self._services.redirects.find_loop_reason(self.header, owner.address)

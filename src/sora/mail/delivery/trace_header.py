@@ -18,7 +18,7 @@ TRACE_VALUE_MAX: Final = 900
 """Octets of an address in the trace header, whose lines have at most 998 (RFC 5322 2.1.1)."""
 _STORED_TRACE: Final = re.compile(
     rb"Return-Path: <(.*)>\r?\nDelivered-To: (.*?)\r?\n(?:X-Original-To: (.*?)\r?\n)?"
-    rb"(Received: from .*\n\tby \S+ with (?:UTF8)?LMTP.*\n(?:\t.*\n)*)"
+    rb"(Received: from .*\n\tby \S+ with (?:LMTP|UTF8LMTP|HTTP).*\n(?:\t.*\n)*)"
 )
 _STORED_TRACE_MAX: Final = 8_192
 _RETURN_PATH: Final = re.compile(rb"Return-Path: <([^<>]*)>")

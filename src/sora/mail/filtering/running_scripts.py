@@ -1,5 +1,7 @@
 """Finds out which scripts of an account run, and what they can do."""
 
+from collections.abc import Collection, Mapping
+from itertools import islice
 from typing import Final
 
 import attrs
@@ -14,6 +16,9 @@ from sora.storage.interfaces.scripts import ScriptRow, ScriptStore
 
 _INLINE_PARSE_MAX: Final = 8_192
 """Octets of a script that is parsed in the reactor's thread."""
+_READ_AT_ONCE: Final = 8
+"""Scripts that are parsed before other clients have a turn."""
+_Script = tuple[AccountId, str]
 _KEPT_NAME_MAX: Final = 100
 """Characters of a script's name that its new name keeps."""
 
@@ -54,19 +59,42 @@ class ScriptInspector:
         rows = {row.name: row for row in await store.scripts.list_script_rows(account)}
         folders = await store.access.list_folder_scripts(account) if rows else []
         roots = {*self.server_names, *(one.script for one in folders), *(name for name in rows if rows[name].active)}
-        waiting, effects = roots & rows.keys(), dict[str, ScriptEffects]()
-        while waiting:
-            name = waiting.pop()
-            # The script may have been deleted meanwhile.
-            text = (await store.scripts.read_scripts([(account, name)])).get((account, name), b"")
-            effects[name] = await self.find_effects(text)
-            waiting |= (rows.keys() & effects[name].includes) - effects.keys()
+        effects = await self._follow_includes(store.scripts, {(account, name): name in roots for name in rows})
         return [
             StoredScriptUse(
-                row, tuple(one for one in folders if one.script == name), name in self.server_names, effects.get(name)
+                row,
+                tuple(one for one in folders if one.script == name),
+                name in self.server_names,
+                effects.get((account, name)),
             )
             for name, row in rows.items()
         ]
+
+    async def list_recipients(
+        self, store: AccountTransaction, accounts: Collection[AccountId]
+    ) -> dict[AccountId, list[str]]:
+        """Return the addresses, as they are written, to which the running scripts of accounts can pass mail."""
+        names = await store.access.list_script_names(accounts)
+        starts = {script: runs or script[1] in self.server_names for script, runs in names.items()}
+        recipients: dict[AccountId, list[str]] = {}
+        for (account, _), effects in (await self._follow_includes(store.scripts, starts)).items():
+            recipients.setdefault(account, []).extend(effects.recipients)
+        return recipients
+
+    async def _follow_includes(
+        self, store: ScriptStore, scripts: Mapping[_Script, bool]
+    ) -> dict[_Script, ScriptEffects]:
+        """Return the effects of the scripts that are marked as running, and of those others that they include."""
+        waiting, effects = {script for script in scripts if scripts[script]}, dict[_Script, ScriptEffects]()
+        while batch := list(islice(waiting, _READ_AT_ONCE)):
+            texts = await store.read_scripts(batch)
+            for script in batch:
+                # The script may have been deleted meanwhile.
+                effects[script] = await self.find_effects(texts.get(script, b""))
+                included = ((script[0], name) for name in effects[script].includes)
+                waiting.update(one for one in included if one in scripts and one not in effects)
+            waiting.difference_update(batch)
+        return effects
 
 
 async def set_script_aside(scripts: ScriptStore, account: AccountId, name: str, suffix: str) -> None:

@@ -14,6 +14,7 @@ from sora.mail.mailbox.sharing import UNCOUNTED_ROW, name_mailboxes
 from sora.mail.storing.importing import MailboxExporter
 from sora.storage.interfaces.mail_store import BodyReader, MailStore
 from sora.storage.interfaces.model import FetchRow, OpenedMailbox
+from sora.storage.interfaces.recovery import ExpungedChoice
 
 HELD_FOLDER: Final = "Deleted on hold"
 HELD_FILE: Final = "sora-held"
@@ -30,7 +31,8 @@ async def list_held_mailboxes(store: MailStore, account: AccountId, *, taken: Co
     top = HELD_FOLDER
     while any(name.partition(SEPARATOR)[0] == top for name in taken):
         top += "_"
-    losses = {lost.mailbox for lost in await store.recoveries.count_by_mailbox(account)}
+    counts = await store.recoveries.count_by_mailbox(account, ExpungedChoice(with_removed=True))
+    losses = {lost.mailbox for lost in counts}
     sources = await store.deleted_mail.list_source_mailboxes(account, grace=_ANY_AGE)
     named = name_mailboxes(source for source in sources if source.source in losses)
     return {top + SEPARATOR + name: source.source for name, source in sorted(named.items())}

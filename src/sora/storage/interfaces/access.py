@@ -1,11 +1,13 @@
 """The storage interface for those ways in and out of an account that no other interface lists by account."""
 
+from collections.abc import Collection
 from datetime import datetime
 from typing import TYPE_CHECKING, Protocol
 
 import attrs
 
 from sora.core.ids import AccountId, MailboxId
+from sora.storage.interfaces.forwards import ForwardRow
 from sora.storage.interfaces.outbox import OutgoingReason
 
 if TYPE_CHECKING:
@@ -43,6 +45,23 @@ class FolderScript:
     script: str
 
 
+@attrs.frozen(kw_only=True)
+class AccountFacts:
+    """What the list of all accounts shows of the ways in and out of one."""
+
+    last_sign_in: datetime | None
+    recorded_since: datetime
+    """The later one of the account's creation and the upgrade with which all sign-ins began to be recorded."""
+    has_second_factor: bool
+    oldest_app_password: datetime | None
+    quota: int | None
+    forward: ForwardRow | None
+    may_redirect: bool
+    """Whether a script has the word for a redirect or a notification, and the domain lets these go outside."""
+    own_domains: tuple[str, ...]
+    """Those of its organisation, if it has a forward or `may_redirect`."""
+
+
 class AccessStore(Protocol):
     """Reads and ends ways in and out of accounts."""
 
@@ -74,3 +93,9 @@ class AccessStore(Protocol):
 
         Only the scripts' words are compared, so the result can have too many. Deleted accounts are left out.
         """
+
+    def list_script_names(self, accounts: Collection[AccountId]) -> "Deferred[dict[tuple[AccountId, str], bool]]":
+        """Return the scripts of some accounts, each with whether it is active or that of a mailbox."""
+
+    def read_facts(self, accounts: Collection[AccountId]) -> "Deferred[dict[AccountId, AccountFacts]]":
+        """Return the facts of those accounts that exist."""

@@ -79,6 +79,7 @@ class AccountPart(Enum):
         "With `--email`, only if the domain has no other account.",
         access=(),
     )
+    MAIL_RULES = PartRule("the domain's blocked senders, and its ban on outside forwards", _LOST, _LOST, access=())
     PASSWORDS = PartRule(
         "passwords",
         _RETURNS,

@@ -90,6 +90,8 @@ class MessageRemoval:
     """The address of the account, or the name of the API key, that deleted the message; empty for the server itself."""
     protocol: str
     session: str
+    is_removal: bool
+    """Whether an administrator has removed the message, so that only undoing the removal `session` restores it."""
 
 
 @attrs.frozen(kw_only=True)

@@ -17,6 +17,9 @@ VALUES: dict[str, Any] = {
     "hash": "0" * 64,
     "primary": "alias@one.example",
     "successor": "victim@one.example",
+    "message_id": "1@example.net",
+    "copies": ["1.1"],
+    "blocked": ["example.net"],
 }
 """Values that refer to the other tenant; all other values are generated from their schema."""
 CREATIONS = ("create_account", "create_profile")

@@ -15,7 +15,7 @@ from tests.unit.servers.admin_api.sample_calls import CREATIONS, VALUES, make_ca
 ACCOUNT_PARAMETERS = ("email", "user_email", "owner", "recipient")
 UNSCOPED_OPERATIONS = frozenset(
     {"get_description", "check_script", "has_account", "list_usage", "get_connection_stats", "show_current_key"}
-    | {"list_waiting_messages", "parse_account_table"}
+    | {"list_waiting_messages", "parse_account_table", "list_removals"}
 )
 """Operations that name no account or only test existence; they answer for the key's own domain."""
 

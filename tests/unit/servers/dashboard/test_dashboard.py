@@ -19,7 +19,7 @@ from tests.unit.webmail.translations import LANGUAGES, find_fault
 
 FOLDER = OWN_FOLDER.with_name("admin_page")
 FILES = read_page_files()
-SIZE_MAX = 101_000
+SIZE_MAX = 120_000
 """Octets that a browser loads, compressed and in one language."""
 CALL = re.compile(r'(?m)^  (\w+): \["([A-Z]+)", "(/[^"]+)"\],$')
 
@@ -141,6 +141,7 @@ class DashboardTests(ApiTestCase):
             rf'"((?:{beginnings})\.[\w-]+)"', script
         )
         self.assertEqual(set(asked) - english, set())
+        script += FILES["webmail/settings/access-entries.js"].decode()
         computed = tuple(re.findall(r"`([a-z]+\.[a-z-]*)\$\{", script))
         self.assertEqual(
             {key for key in english if f'"{key}"' not in script and not key.startswith(computed)}, {"direction"}

@@ -134,6 +134,7 @@ class UserApiTestCase(unittest.SynchronousTestCase):
                 now=self.clock.seconds,
                 is_feed_current=lambda: True,
                 key=TokenSigningKey(self.accounts),
+                record_use=authenticator.sign_in_recorder.record_use,
                 age_max=self.session_age,
             ),
             mailboxes=MailboxUseCases(common.mailboxes),

@@ -31,7 +31,8 @@ class ChangeForward(ReadForward):
 
 def _show_forward(context: JmapContext, forward: OwnForward) -> JsonObject:
     values = {"targets": list(forward.targets), "keepCopy": forward.keep_copy, "permitted": forward.permitted}
-    return {"accountId": context.account_id, **values}
+    limit = {} if forward.only_to_domains is None else {"onlyToDomains": list(forward.only_to_domains)}
+    return {"accountId": context.account_id, **values, **limit}
 
 
 def _parse_targets(texts: tuple[str, ...]) -> list[str]:

@@ -3,6 +3,8 @@
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
+import attrs
+
 from sora.core.address import ADDRESS_MAX, parse_recipient
 from sora.core.errors import AddressInvalid
 from sora.core.limits import JMAP_IDENTITIES_MAX, JMAP_IDENTITIES_SIZE_MAX, JMAP_SIGNATURE_MAX
@@ -54,10 +56,16 @@ class Identities(ObjectType):
     async def update_object(self, context: JmapContext, before: JsonObject, target: JsonObject) -> JsonObject:
         """Change names, signatures and further addresses. Raises `SetError`."""
         settings = _read_settings(target)
-        await _check_room(context, before["id"], settings)
-        await context.services.identities.set_identity(context.account, before["id"], settings)
-        _record_change(context, before["email"], _read_settings(before), settings)
-        return {**before, **_show_settings(settings)}
+        present = next((one for one in await context.list_identities() if one.id == before["id"]), None)
+        if present is None:
+            raise SetError("notFound", "the identity no longer exists")
+        if settings.signature == present.team_signature:
+            # It stays the team's, and follows its changes.
+            settings = settings.with_signature("")
+        await _check_room(context, present.id, settings)
+        await context.services.identities.set_identity(context.account, present.id, settings)
+        _record_change(context, present.address, present.settings, settings)
+        return {**before, **_show_settings(attrs.evolve(present, settings=settings).shown_settings)}
 
     async def destroy_object(self, context: JmapContext, before: JsonObject) -> None:
         """Delete an identity that a user has made. Raises `SetError`."""
@@ -74,7 +82,7 @@ def _record_change(context: JmapContext, email: str, former: IdentitySettings, n
         for field, former_pairs, pairs in (("Reply-To", former.reply_to, new.reply_to), ("Bcc", former.bcc, new.bcc))
         if (former_pairs or ()) != (pairs or ())
     ]
-    if (former.text_signature, former.html_signature) != (new.text_signature, new.html_signature):
+    if former.signature != new.signature:
         changes.append("signature changed")
     if changes:
         context.user.record_change("change own identity", "; ".join([email, *changes]))
@@ -107,7 +115,7 @@ def _show_identity(identity: StoredIdentity) -> JsonObject:
     properties = {"id": identity.id, "email": identity.address, "mayDelete": identity.is_user_defined}
     if identity.owner is not None:
         properties["ownerAccountId"] = write_id(ObjectKind.ACCOUNT, identity.owner)
-    return properties | _show_settings(identity.settings)
+    return properties | _show_settings(identity.shown_settings)
 
 
 def _show_settings(settings: IdentitySettings) -> JsonObject:

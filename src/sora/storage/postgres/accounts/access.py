@@ -2,15 +2,17 @@
 
 # ruff: noqa: S608  the pieces are constants of this folder
 
+from collections.abc import Collection
 from typing import Final
 
 from sora.aio import returns_deferred
 from sora.core.ids import AccountId
-from sora.storage.interfaces.access import FolderScript, PushRow, WaitingMailRow
+from sora.storage.interfaces.access import AccountFacts, FolderScript, PushRow, WaitingMailRow
 from sora.storage.interfaces.holds import QueueHold
 from sora.storage.interfaces.mailbox_events import SCRIPT_ENTRY
+from sora.storage.postgres.accounts.forward_columns import parse_forward
 from sora.storage.postgres.accounts.push_subscriptions import IS_SUBSCRIPTION_ALIVE
-from sora.storage.postgres.connection.statement import SqlStatement
+from sora.storage.postgres.connection.statement import SqlStatement, format_integers
 from sora.storage.postgres.rows import make_value
 from sora.storage.postgres.sql_store import SqlStore
 
@@ -49,12 +51,39 @@ SELECT b.id, b.name, s.name
  WHERE b.account_id = %(account)s ORDER BY b.name
 """)
 # A script in UTF-16 or UTF-32 has zeros between its letters.
-_SCRIPT_OWNERS: Final = SqlStatement(r"""
+_HAS_SENDING_WORD: Final = r"""
+EXISTS (SELECT FROM scripts AS s WHERE s.account_id = x.id AND encode(s.text, 'escape') ~* 'redirect|notify|\\000')
+"""
+_SCRIPT_OWNERS: Final = SqlStatement(f"""
 SELECT x.id, a.address FROM addresses AS a JOIN accounts AS x ON x.id = a.account_id AND x.status <> 'deleted'
  WHERE a.is_primary AND a.address > %(after)s AND coalesce(split_part(a.address, '@', 2) = %(domain)s::text, true)
-   AND EXISTS (SELECT FROM scripts AS s
-                WHERE s.account_id = x.id AND encode(s.text, 'escape') ~* 'redirect|notify|\\000')
+   AND {_HAS_SENDING_WORD}
  ORDER BY a.address LIMIT %(limit)s
+""")
+_SCRIPT_NAMES: Final = SqlStatement(f"""
+SELECT s.account_id, s.name, s.active OR convert_to(s.name, 'UTF8') IN (
+       SELECT a.value FROM mailboxes AS b JOIN annotations AS a ON a.mailbox_id = b.id AND a.entry = '{SCRIPT_ENTRY}'
+        WHERE b.account_id = s.account_id)
+  FROM scripts AS s WHERE s.account_id = ANY (%(accounts)s::bigint[])
+""")
+_SIGN_INS_DELTA: Final = 129
+# Earlier programs record only the uses of passwords.
+_FACTS: Final = SqlStatement(f"""
+SELECT x.id, greatest((SELECT signed_in_at FROM last_sign_ins WHERE account_id = x.id), c.last_used),
+       greatest(x.created_at, (SELECT min(applied_at) FROM schema_version WHERE version >= {_SIGN_INS_DELTA})),
+       EXISTS (SELECT FROM second_factors WHERE account_id = x.id), c.oldest, q.storage_max, w.forward, w.may_redirect,
+       CASE WHEN w.forward IS NOT NULL OR w.may_redirect THEN list_own_domains(a.address) ELSE '{{}}' END
+  FROM find_quota_limits(%(accounts)s::bigint[], %(storage_default)s, NULL, NULL) AS q
+  JOIN accounts AS x ON x.id = q.account JOIN addresses AS a ON a.account_id = x.id AND a.is_primary
+ CROSS JOIN LATERAL (
+       SELECT max(last_used) AS last_used,
+              min(created_at) FILTER (WHERE kind = 'app' AND coalesce(expires_at > now(), true)) AS oldest
+         FROM secrets WHERE account_id = x.id) AS c
+ CROSS JOIN LATERAL (
+       SELECT (SELECT read_forward(f.account_id, false) FROM forwards AS f WHERE f.account_id = x.id) AS forward,
+              {_HAS_SENDING_WORD} AND NOT EXISTS (
+              SELECT FROM mail_rules WHERE domain = split_part(a.address, '@', 2) AND forbids_forwards) AS may_redirect
+       OFFSET 0) AS w
 """)
 
 
@@ -92,3 +121,16 @@ class PostgresAccess(SqlStore):
     async def list_script_owners(self, *, domain: str | None, after: str, limit: int) -> list[tuple[AccountId, str]]:
         rows = await self._database.fetch(_SCRIPT_OWNERS, {"domain": domain, "after": after, "limit": limit})
         return [(account, address) for account, address in rows]
+
+    @returns_deferred
+    async def list_script_names(self, accounts: Collection[AccountId]) -> dict[tuple[AccountId, str], bool]:
+        rows = await self._database.fetch(_SCRIPT_NAMES, {"accounts": format_integers(accounts)})
+        return {(account, name): runs for account, name, runs in rows}
+
+    @returns_deferred
+    async def read_facts(self, accounts: Collection[AccountId]) -> dict[AccountId, AccountFacts]:
+        values = {"accounts": format_integers(accounts), "storage_default": self._policy.quota.storage}
+        return {
+            id: make_value(AccountFacts, (*columns, forward and parse_forward(forward), may_redirect, domains))
+            for id, *columns, forward, may_redirect, domains in await self._database.fetch(_FACTS, values)
+        }

@@ -230,6 +230,7 @@ class RecipientColumns(NamedTuple):
     has_organisation_limit: bool
     customer: str | None
     is_prepared: bool | None
+    block_list: str | None
     is_moved: bool | None
 
 
@@ -244,7 +245,8 @@ SELECT {asked} AS asked, x.id AS account, p.address, x.status, b.id AS inbox, s.
        o.state AS organisation_state,
        CASE WHEN a.is_primary THEN o.state ELSE (SELECT state FROM find_organisation(a.address)) END AS address_state,
        o.max_recipients IS NOT NULL AS has_organisation_limit, owner_of(o.id, o.is_customer)::text AS customer,
-       (SELECT is_prepared FROM domains WHERE domain = split_part({asked}, '@', 2) COLLATE "C"), {is_moved} AS is_moved
+       (SELECT is_prepared FROM domains WHERE domain = split_part({asked}, '@', 2) COLLATE "C"),
+       (SELECT block_list::text FROM mail_rules WHERE domain = split_part(p.address, '@', 2)), {is_moved} AS is_moved
   FROM addresses AS a
   JOIN accounts AS x ON x.id = a.account_id
   JOIN addresses AS p ON p.account_id = a.account_id AND p.is_primary
@@ -255,7 +257,7 @@ SELECT {asked} AS asked, x.id AS account, p.address, x.status, b.id AS inbox, s.
  WHERE a.address {named} AND x.status <> 'deleted'
  UNION ALL
 SELECT {asked}, 0, address, 'active', 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, '', true, 'person',
-       false, false, NULL, NULL, NULL, false, NULL, false, NULL::boolean
+       false, false, NULL, NULL, NULL, false, NULL, false, NULL, NULL::boolean
   FROM awaited_addresses AS w
  WHERE w.address {named}
    AND NOT EXISTS (SELECT FROM addresses JOIN mailboxes USING (account_id) WHERE address = w.address AND name = 'INBOX')
@@ -290,5 +292,6 @@ def make_recipient(row: RecipientColumns) -> RecipientRow:
         organisation_state=state,
         is_served=address_rules.is_served and not row.is_prepared,
         customer=row.customer,
+        block_list=row.block_list,
         has_organisation_limit=row.has_organisation_limit,
     )

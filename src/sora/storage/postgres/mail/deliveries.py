@@ -9,7 +9,7 @@ from functools import cache
 from typing import Any, Final, NamedTuple
 
 from sora.aio import returns_deferred
-from sora.core.address import normalize_domain_name
+from sora.core.address import decode_domain_part, normalize_domain_name
 from sora.core.errors import AddressInvalid
 from sora.core.ids import AccountId, BodyId, MailboxId
 from sora.storage.interfaces.deliveries import (
@@ -68,7 +68,7 @@ _CONDITIONS: Final = {
 
 
 class _TraceColumns(NamedTuple):
-    """A row of `_TRACE`. If the message was not removed, the last four columns are NULL."""
+    """A row of `_TRACE`. If the message was not removed, the last five columns are NULL."""
 
     id: int
     at: datetime
@@ -98,6 +98,7 @@ class _TraceColumns(NamedTuple):
     removed_by: str
     removal_protocol: str
     removal_session: str
+    is_removal: bool
 
 
 # Rows of earlier programs have only the UIDVALIDITY of their mailbox, which imported mailboxes can share.
@@ -107,8 +108,8 @@ SELECT d.id, d.at, d.queue_id, d.message_id, d.sender, d.recipient, d.account_id
        d.uid_validity, d.uid, d.body_id, string_to_array(d.reasons, E'\\n') AS reasons, d.error, d.mailbox_id,
        d.author, d.original_recipient, string_to_array(d.members, E'\\n') AS members, d.outgoing, d.reply,
        coalesce(b.name, f.name) AS mailbox, p.places, t.expunged_at AS removed_at, t.who_address AS removed_by,
-       t.protocol AS removal_protocol, t.session AS removal_session
-  FROM (SELECT * FROM deliveries{where} ORDER BY id DESC LIMIT %(limit)s) AS d
+       t.protocol AS removal_protocol, t.session AS removal_session, t.how = 'remove' AS is_removal
+  FROM (SELECT * FROM deliveries WHERE {conditions} ORDER BY id DESC LIMIT %(limit)s) AS d
   LEFT JOIN LATERAL (SELECT min(x.id) AS id
                        FROM (SELECT id, account_id, uid_validity FROM mailboxes UNION ALL
                              SELECT id, account_id, uid_validity FROM former_mailboxes) AS x
@@ -119,10 +120,10 @@ SELECT d.id, d.at, d.queue_id, d.message_id, d.sender, d.recipient, d.account_id
  CROSS JOIN LATERAL (SELECT json_agg(json_build_array(x.name, m.uid) ORDER BY x.name, m.uid)::text AS places
                        FROM messages AS m JOIN mailboxes AS x ON x.id = m.mailbox_id
                       WHERE m.body_id = d.body_id AND x.account_id IN (d.account_id, b.account_id)) AS p
-  LEFT JOIN LATERAL (SELECT expunged_at, who_address, protocol, session FROM tombstones
+  LEFT JOIN LATERAL (SELECT expunged_at, who_address, protocol, session, how FROM tombstones
                       WHERE body_id = d.body_id AND account_id = d.account_id AND how <> 'move' AND restored_at IS NULL
                       UNION ALL
-                     SELECT expunged_at, who_address, protocol, session FROM find_in_bulk_tombstones(d.body_id)
+                     SELECT expunged_at, who_address, protocol, session, how FROM find_in_bulk_tombstones(d.body_id)
                       WHERE account_id = d.account_id
                       ORDER BY expunged_at DESC LIMIT 1) AS t ON true
  ORDER BY d.id DESC
@@ -132,10 +133,9 @@ _STORED_FATES: Final = {fate: fate.value for fate in DeliveryFate} | {DeliveryFa
 
 
 @cache
-def _make_trace_statement(named: tuple[str, ...]) -> NamedRowStatement[_TraceColumns]:
+def _make_trace_statement(conditions: str) -> NamedRowStatement[_TraceColumns]:
     """Return the statement for a set of filters. A common statement would have one plan for all filters."""
-    conditions = " AND ".join(_CONDITIONS[name] for name in named)
-    return NamedRowStatement(_TRACE.replace("{where}", f" WHERE {conditions}" if conditions else ""), row=_TraceColumns)
+    return NamedRowStatement(_TRACE.replace("{conditions}", conditions), row=_TraceColumns)
 
 
 class PostgresDeliveries(SqlStore):
@@ -184,21 +184,26 @@ class PostgresDeliveries(SqlStore):
     async def list_deliveries(
         self, sought: DeliveryQuery, *, before: int | None = None, limit: int
     ) -> list[TracedDelivery]:
-        filters: dict[str, Any] = {name: getattr(sought, name) for name in _CONDITIONS if name != "before"}
-        filters["before"] = before
-        parameters = {
-            name: clean_text(value) if isinstance(value, str) else value
-            for name, value in filters.items()
-            if value is not None
-        }
-        statement = _make_trace_statement(tuple(parameters))
-        parameters |= {
-            "account": sought.account,
-            "addresses": [parameters.get("recipient", ""), *sought.aliases],
-            "senders": _make_sender_patterns(parameters.get("sender", "")),
-            "limit": limit,
-        }
-        return [_make_traced(row) for row in statement.name_rows(await self._database.fetch(statement, parameters))]
+        conditions, parameters = make_trace_conditions(sought, before)
+        statement = _make_trace_statement(conditions)
+        rows = await self._database.fetch(statement, parameters | {"limit": limit})
+        return [_make_traced(row) for row in statement.name_rows(rows)]
+
+
+def make_trace_conditions(sought: DeliveryQuery, before: int | None) -> tuple[str, dict[str, Any]]:
+    """Return the SQL that selects rows of `deliveries`, and its parameters."""
+    filters: dict[str, Any] = {name: getattr(sought, name) for name in _CONDITIONS if name != "before"}
+    filters["before"] = before
+    parameters = {
+        name: clean_text(value) if isinstance(value, str) else value
+        for name, value in filters.items()
+        if value is not None
+    }
+    return " AND ".join(_CONDITIONS[name] for name in parameters) or "true", parameters | {
+        "account": sought.account,
+        "addresses": [parameters.get("recipient", ""), *sought.aliases],
+        "senders": _make_sender_patterns(parameters.get("sender", "")),
+    }
 
 
 def _make_sender_patterns(sender: str) -> list[str]:
@@ -206,7 +211,7 @@ def _make_sender_patterns(sender: str) -> list[str]:
     local, _, domain = sender.rpartition("@")
     spellings = {domain}
     with suppress(AddressInvalid):
-        spellings.add(normalize_domain_name(domain))
+        spellings |= {encoded := normalize_domain_name(domain), decode_domain_part(encoded)}
     starts = [f"{_escape_pattern(local)}@"] if local else ["%@", "%@%."]
     return [start + _escape_pattern(spelling) for start in starts for spelling in spellings]
 
@@ -242,7 +247,9 @@ def _make_traced(row: _TraceColumns) -> TracedDelivery:
     )
     removal = None
     if row.removed_at is not None:
-        removal = MessageRemoval(row.removed_at, row.removed_by, row.removal_protocol, row.removal_session)
+        removal = MessageRemoval(
+            row.removed_at, row.removed_by, row.removal_protocol, row.removal_session, row.is_removal
+        )
     return TracedDelivery(
         id=row.id,
         delivery=delivery,

@@ -127,7 +127,7 @@ SELECT FROM addresses WHERE is_primary AND split_part(address, '@', 2) = ANY ({M
 _KEPT_TABLES: Final = [
     table.name
     for table in MOVED_TABLES
-    if table.is_exclusive and table.part in (AccountPart.DOMAIN_RULES, AccountPart.GROUPS, AccountPart.RIGHTS)
+    if table.is_exclusive and (table.owner is RowOwner.DOMAIN or table.part in (AccountPart.GROUPS, AccountPart.RIGHTS))
 ]
 _KEEPER: Final = f"(SELECT id FROM accounts WHERE id = ANY ({_ACCOUNTS}) ORDER BY status = 'deleted', id LIMIT 1)"
 _FORGET_LEFT_ROWS: Final = f"DELETE FROM left_rows WHERE account_id = ANY ({_ACCOUNTS})"

@@ -39,6 +39,7 @@ LEFT_OUT_COLUMNS: Final = {"domain_quotas": "counted_at"}
 """Columns that a job changes regularly, so that an idle server would store segments."""
 _MINOR_COLUMNS: Final = {
     "secrets": ("last_used",),
+    "last_sign_ins": ("signed_in_at",),
     "mailboxes": ("recent_from", "recent"),
     "waiting_texts": ("account_id", "due_at"),
     "webhook_events": ("attempts", "next_at"),

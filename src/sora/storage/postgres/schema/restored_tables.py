@@ -97,7 +97,7 @@ RESTORED_TABLES: Final = (
     RestoredTables(
         "organisations and domains",
         _BACK,
-        "organisations domains domain_quotas second_factor_domains passwordless_domains",
+        "organisations domains domain_quotas second_factor_domains passwordless_domains mail_rules blocked_senders",
     ),
     RestoredTables(
         "indexes and states for clients",
@@ -111,7 +111,7 @@ RESTORED_TABLES: Final = (
         "remembered import_progress uploaded_blobs mailbox_events staged_bodies discarded_objects waiting_texts"
         " stuck_items outlining describing clock_watch backups backup_progress directory_sync switches leases"
         " destinations schema_version schema_functions unbroken queued_notices sent_recipients domain_usage"
-        " quota_notices changed_quotas move_marks own_cell cell_comparison left_rows",
+        " quota_notices changed_quotas move_marks own_cell cell_comparison left_rows last_sign_ins",
     ),
 )
 

@@ -88,6 +88,8 @@ export default {
   "rule.place": "Verschieben nach",
   "rule.forward": "Eine Kopie senden an",
   "rule.no-text": "Eine Bedingung hat keinen Text und trifft deshalb vielleicht auf jede Nachricht zu oder auf keine.",
+  "rule.forbidden": "Ihre Organisation verbietet Weiterleitungen an externe Adressen, daher wird nichts dorthin gesendet.",
+  "forwarding.inside": "Neue Weiterleitungen und Filter können nur an Adressen in {domains} senden.",
   "rule.own-address": "Das ist Ihre eigene Adresse.",
   "rule.stops": "Keine weiteren Regeln anwenden",
   "rule.label": "Label hinzufügen",

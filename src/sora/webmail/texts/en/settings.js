@@ -87,6 +87,8 @@ export default {
   "rule.place": "Move to",
   "rule.forward": "Send a copy to",
   "rule.no-text": "A condition has no text, so it may match every message or none.",
+  "rule.forbidden": "Your organisation forbids forwards to outside addresses, so nothing is sent there.",
+  "forwarding.inside": "New forwards and filters can only send to addresses in {domains}.",
   "rule.own-address": "This is your own address.",
   "rule.stops": "Apply no further rules",
   "rule.label": "Add the label",

@@ -87,6 +87,8 @@ export default {
   "rule.place": "Mover a",
   "rule.forward": "Enviar una copia a",
   "rule.no-text": "Una condición no tiene texto, así que puede coincidir con todos los mensajes o con ninguno.",
+  "rule.forbidden": "Su organización prohíbe reenviar a direcciones externas, así que no se envía nada allí.",
+  "forwarding.inside": "Los nuevos reenvíos y los filtros solo pueden enviar a direcciones de {domains}.",
   "rule.own-address": "Es su propia dirección.",
   "rule.stops": "No aplicar más reglas",
   "rule.label": "Añadir la etiqueta",

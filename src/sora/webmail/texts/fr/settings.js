@@ -88,6 +88,8 @@ export default {
   "rule.place": "Déplacer vers",
   "rule.forward": "Envoyer une copie à",
   "rule.no-text": "Une condition n’a pas de texte. Elle peut donc correspondre à tous les messages ou à aucun.",
+  "rule.forbidden": "Votre organisation interdit les transferts vers des adresses externes ; rien n’y est donc envoyé.",
+  "forwarding.inside": "Les nouveaux transferts et les filtres ne peuvent envoyer qu’à des adresses de {domains}.",
   "rule.own-address": "C’est votre propre adresse.",
   "rule.stops": "Ne pas appliquer d’autres règles",
   "rule.label": "Ajouter le libellé",

@@ -87,6 +87,8 @@ export default {
   "rule.place": "Sposta in",
   "rule.forward": "Invia una copia a",
   "rule.no-text": "Una condizione non ha testo, quindi può valere per tutti i messaggi o per nessuno.",
+  "rule.forbidden": "L’organizzazione vieta gli inoltri a indirizzi esterni, quindi non vi viene inviato nulla.",
+  "forwarding.inside": "I nuovi inoltri e i filtri possono inviare solo a indirizzi di {domains}.",
   "rule.own-address": "È il tuo indirizzo.",
   "rule.stops": "Non applicare altre regole",
   "rule.label": "Aggiungi l’etichetta",

@@ -88,6 +88,8 @@ export default {
   "rule.place": "Verplaatsen naar",
   "rule.forward": "Kopie sturen naar",
   "rule.no-text": "Een voorwaarde heeft geen tekst en kan daardoor voor elk bericht gelden of voor geen enkel.",
+  "rule.forbidden": "Uw organisatie verbiedt doorsturen naar externe adressen, dus daar wordt niets heen gestuurd.",
+  "forwarding.inside": "Nieuwe doorsturingen en filters kunnen alleen naar adressen in {domains} sturen.",
   "rule.own-address": "Dit is uw eigen adres.",
   "rule.stops": "Geen verdere regels toepassen",
   "rule.label": "Label toevoegen",

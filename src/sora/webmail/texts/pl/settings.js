@@ -88,6 +88,8 @@ export default {
   "rule.place": "Przenieś do",
   "rule.forward": "Wyślij kopię na adres",
   "rule.no-text": "Warunek nie ma tekstu, więc może pasować do każdej wiadomości albo do żadnej.",
+  "rule.forbidden": "Twoja organizacja zabrania przekazywania na adresy zewnętrzne, więc nic nie jest tam wysyłane.",
+  "forwarding.inside": "Nowe przekazywania i filtry mogą wysyłać tylko na adresy w {domains}.",
   "rule.own-address": "To Twój własny adres.",
   "rule.stops": "Nie stosuj kolejnych reguł",
   "rule.label": "Dodaj etykietę",

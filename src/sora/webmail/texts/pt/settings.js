@@ -87,6 +87,8 @@ export default {
   "rule.place": "Mover para",
   "rule.forward": "Enviar uma cópia para",
   "rule.no-text": "Uma condição não tem texto, por isso pode corresponder a todas as mensagens ou a nenhuma.",
+  "rule.forbidden": "Sua organização proíbe encaminhar para endereços externos, por isso nada é enviado para lá.",
+  "forwarding.inside": "Novos encaminhamentos e filtros só podem enviar para endereços de {domains}.",
   "rule.own-address": "Este é o seu próprio endereço.",
   "rule.stops": "Não aplicar mais regras",
   "rule.label": "Adicionar a etiqueta",

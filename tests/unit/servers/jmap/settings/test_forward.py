@@ -18,6 +18,21 @@ class JmapForwardTests(JmapTestCase):
             self.method("Forward/change", targets=targets, keepCopy=True)
             self.assertEqual(self.method("Forward/read")["targets"], targets)
 
+    def test_ban_of_the_domain_refuses_only_new_outside_targets(self) -> None:
+        self.method("Forward/change", targets=["old@example.net"], keepCopy=True)
+        self.successResultOf(self.store.mail_rules.set_forward_ban("example.org", is_on=True))
+        self.assertEqual(self.error("Forward/change", targets=["eve@example.net"], keepCopy=True)["type"], "forbidden")
+        changed = self.method("Forward/change", targets=["old@example.net", BOB], keepCopy=False)
+        self.assertEqual(changed["onlyToDomains"], ["example.org"])
+
+    def test_use_of_a_session_counts_as_signing_in(self) -> None:
+        self.clock.advance(60)
+        self.store.sql("DELETE FROM last_sign_ins")
+        self.clock.advance(300)
+        self.method("Forward/read")
+        self.clock.advance(60)
+        self.assertEqual(self.store.sql("SELECT account_id FROM last_sign_ins"), [(self.ids[ANN],)])
+
     def test_audit_trail_records_where_a_user_forwards_mail(self) -> None:
         for targets in (["eve@example.net"], []):
             self.method("Forward/change", targets=targets, keepCopy=True)
@@ -66,7 +81,12 @@ class UserForwardTests(UserApiTestCase):
 
     def test_user_can_set_up_mail_forwarding_through_the_user_api(self) -> None:
         self.call_ok("PUT", "/forward", {"targets": ["eve@example.net"], "keep_copy": False})
-        expected = {"targets": ["eve@example.net"], "keep_copy": False, "permitted": "anywhere"}
+        expected = {
+            "targets": ["eve@example.net"],
+            "keep_copy": False,
+            "permitted": "anywhere",
+            "only_to_domains": None,
+        }
         self.assertEqual(self.call_ok("GET", "/forward"), expected)
 
     def test_operator_can_forbid_users_to_forward_mail_to_other_domains(self) -> None:

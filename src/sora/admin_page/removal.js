@@ -1,0 +1,128 @@
+// Removes a message from all accounts, and undoes such removals.
+
+import { awaitReload, call } from "./calls.js";
+import { field, item, itemList, rowButton } from "./controls.js";
+import { askToConfirm, changed, dialog, DialogNews, doing, mayChange, openDialog, sentence, when } from "./page.js";
+import { nameMailbox } from "./profile-cards.js";
+import { html, live } from "./webmail/templates.js";
+import { t } from "./webmail/texts/texts.js";
+import { mediumDate } from "./webmail/times.js";
+
+/**
+ * @typedef {{id: string, email: string, mailbox: string, is_read: boolean, is_answered: boolean}} Copy
+ * @typedef {{sender: string, author: string, subject: string, copies: Copy[], without_copy: string[]}} Group
+ * @typedef {{email: string, author: string, to: string[]}} PassedMessage
+ * @typedef {{groups: Group[], passed_on: PassedMessage[], traced_since: string | null}} Preview
+ * @typedef {{id: string, at: string, by: string, copies: number, subject: string}} Removal
+ */
+
+/** @param {Copy} copy */
+function copyRow({ email, mailbox, is_read, is_answered }) {
+  const marks = [is_read && t("removal.read"), is_answered && t("removal.answered")];
+  return item(email, [nameMailbox(mailbox), ...marks].filter(Boolean).join(" · "));
+}
+
+class RemovalDialog {
+  news = new DialogNews();
+  /** @type {Set<Group>} */
+  picked = new Set();
+  /** The groups whose copies are listed. There may be thousands. @type {Set<Group>} */
+  unfolded = new Set();
+
+  /** @param {Record<string, unknown>} sought @param {Preview} preview @param {() => Promise<unknown>} onChanged */
+  constructor(sought, preview, onChanged) {
+    this.sought = sought;
+    this.preview = preview;
+    this.onChanged = onChanged;
+  }
+
+  remove = doing(async () => {
+    const copies = [...this.picked].flatMap((group) => group.copies.map((copy) => copy.id));
+    if (!(await askToConfirm(t("removal.ask", { number: copies.length }), t("remove"), t("removal.about")))) return "";
+    const done = await call("removeMessages", this.sought, { body: { copies } });
+    this.picked.clear();
+    await awaitReload(Promise.all([this.reload(), this.onChanged()]));
+    const missed = done.missed ? t("removal.missed", { number: done.missed }) : "";
+    return `${t("removal.done", { number: done.copies })} ${missed}`.trim();
+  }, this.news.tell);
+
+  async reload() {
+    this.preview = await call("messageCopies", this.sought);
+    this.unfolded.clear();
+  }
+
+  /** @param {Group} group */
+  groupCard(group) {
+    const { sender, author, subject, copies, without_copy } = group;
+    const toggle = (/** @type {Set<Group>} */ groups) => () => {
+      if (!groups.delete(group)) groups.add(group);
+      changed();
+    };
+    const counts = {
+      number: copies.length,
+      read: copies.filter((one) => one.is_read).length,
+      answered: copies.filter((one) => one.is_answered).length,
+    };
+    return html`<li class="card story">
+      <label class="choice"><input type="checkbox" ?disabled=${!copies.length || !mayChange()}
+        .checked=${live(this.picked.has(group))} @change=${toggle(this.picked)}><b><bdi>${subject || "–"}</bdi></b></label>
+      <p>${sentence("removal.from", { author: author || "–", sender: sender || t("trace.no-sender") })}</p>
+      <p><button type="button" class="link" aria-expanded=${String(this.unfolded.has(group))}
+        @click=${toggle(this.unfolded)}>${t("removal.counts", counts)}</button></p>
+      ${when(this.unfolded.has(group), () => itemList(copies.map(copyRow)))}
+      ${when(without_copy.length, () => html`<p class="about">${t("removal.without", { list: without_copy.join(", ") })}</p>`)}
+    </li>`;
+  }
+
+  view = () => {
+    const { groups, passed_on, traced_since } = this.preview;
+    const passed = passed_on.map(({ email, author, to }) => item(to.join(", "), t("removal.through", { author, email })));
+    return dialog(
+      t("removal.title"),
+      html`<p>${t(groups.length ? "removal.pick" : "nothing-found")}</p>
+        <ul id="copy-groups" class="lines">${groups.map((group) => this.groupCard(group))}</ul>
+        ${when(passed.length, () => html`<h3>${t("removal.left")}</h3>${itemList(passed)}`)}
+        ${traced_since && html`<p class="about">${t("removal.reach", { date: mediumDate(traced_since) })}</p>`}
+        ${this.news.view("removal-news")}
+        ${when(mayChange(), () => html`<div class="buttons"><button type="button" id="remove-copies" class="primary"
+          ?disabled=${!this.picked.size} @click=${this.remove}>${t("removal.do")}</button></div>`)}`,
+      { kind: "guide" },
+    );
+  };
+}
+
+/** Show the copies that a search of the trace leads to. @param {Record<string, unknown>} sought @param {() => Promise<unknown>} onChanged */
+export async function openRemoval(sought, onChanged) {
+  openDialog(new RemovalDialog(sought, await call("messageCopies", sought), onChanged).view);
+}
+
+/** Show the removals that can be undone. @param {() => Promise<unknown>} onChanged */
+export async function openRemovals(onChanged) {
+  const [news, form] = [new DialogNews(), { email: "" }];
+  /** @type {Removal[]} */
+  let removals = [];
+  const load = async () => void ({ removals } = await call("removals"));
+  const undo = async (/** @type {Removal} */ { id, subject }) => {
+    const email = form.email.trim().replace(/^.*<(.+)>$/, "$1");
+    if (!(await askToConfirm(t(email ? "removal.undo-one" : "removal.undo-all", { email }), t("restore"), subject))) return "";
+    const done = await call("undoRemoval", {}, { ids: [id], body: email ? { email } : {} });
+    await awaitReload(Promise.all([load(), onChanged()]));
+    const failures = done.failures.map((/** @type {Record<string, string>} */ one) => t("removal.unrestored", one));
+    return [t("removal.undone", { number: done.copies }), ...failures].join(" ");
+  };
+  const row = (/** @type {Removal} */ one) =>
+    item(
+      one.subject || "–",
+      t("removal.row", { date: mediumDate(one.at), who: one.by, number: one.copies }),
+      rowButton(t("restore"), one.subject, doing(() => undo(one), news.tell)),
+    );
+  await load();
+  openDialog(() =>
+    dialog(
+      t("removal.list"),
+      html`${when(removals.length && mayChange(), () => field(t("removal.only"), form, "email", { id: "undo-for" }))}
+        <div id="removals">${itemList(removals.map(row), t("removal.none"))}</div>${news.view("removal-news")}`,
+      { kind: "guide" },
+    ),
+  );
+}

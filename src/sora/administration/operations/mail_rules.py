@@ -1,0 +1,201 @@
+"""Operations on a domain's rules for mail: its blocked senders, and the ban on outside forwards."""
+
+from collections.abc import Sequence
+from typing import Final
+
+import attrs
+
+from sora.administration.caller import AdministrationCaller, ApiServices
+from sora.administration.cells import list_domain_services, run_account_change
+from sora.administration.domains import is_known_domain
+from sora.administration.operations.quotas import OneDomain
+from sora.administration.parameters import OneAccount, make_address_parser, page_size
+from sora.core.account_states import AccountState
+from sora.core.address import encode_domain_part
+from sora.core.errors import Impossible, NoSuchAccount
+from sora.core.senders import list_enclosing_domains, parse_sender_entry
+from sora.mail.delivery.forwards import list_outside_targets, update_addresses
+from sora.rest.operation import OperationList, RequiredMembers, body, query
+from sora.rest.value_kinds import BOOLEAN, AuditRule, list_of, text
+from sora.storage.interfaces.accounts import AccountChangeScope
+from sora.storage.interfaces.mail_rules import BlockedSender
+from sora.storage.interfaces.mail_store import AccountTransaction
+
+OPERATIONS = OperationList()
+
+CHANGED_SENDERS_MAX: Final = 1_000
+"""Senders that one call blocks, and also unblocks."""
+_FORWARDS_AT_ONCE: Final = 200
+
+
+def _parse_entry(text: str) -> str:
+    try:
+        return make_address_parser(parse_sender_entry)(text)
+    except ValueError as error:
+        raise ValueError(f"{text[:100]}: {error}") from None
+
+
+_SENDERS: Final = list_of(
+    text(3, 1_000, check=_parse_entry, examples=["spam.example"], audit=AuditRule.VALUE), CHANGED_SENDERS_MAX
+)
+
+
+async def _list_rule_services(caller: AdministrationCaller, domain: str) -> list[ApiServices]:
+    """Return the services of the cells that need the rules of a domain. Raises for one that has no accounts."""
+    if not await is_known_domain(caller, domain):
+        raise NoSuchAccount(f"this server has no domain {domain}")
+    if main := (await caller.services.store.domains.read_alias_domains()).get(domain):
+        raise Impossible(f"{domain} is an alias of {main}, whose rules apply: name that domain")
+    return list({id(one.store): one for one in (caller.services, *await list_domain_services(caller, domain))}.values())
+
+
+# ------------------------------------------------------------ blocked senders
+
+
+@attrs.frozen
+class BlockedSenders:
+    """A page of blocked senders."""
+
+    senders: tuple[BlockedSender, ...]
+    next_after: str | None
+
+
+@attrs.frozen
+class ListBlockedSenders(OneDomain):
+    search: str = query(text(0, 255), "Only senders with this text.", "")
+    after: str = query(text(0, 600), "The next_after of the previous page.", "")
+    limit: int = page_size()
+
+
+@OPERATIONS.add("GET", "/domains/{domain}/blocked-senders")
+async def list_blocked_senders(caller: AdministrationCaller, command: ListBlockedSenders) -> BlockedSenders:
+    """List the senders whose mail goes to Junk in a domain."""
+    home, *_ = await _list_rule_services(caller, command.domain)
+    part = encode_domain_part(command.search.strip().lower())
+    rows = await home.store.mail_rules.list_blocked_senders(
+        command.domain, after=command.after, limit=command.limit + 1, part=part
+    )
+    page = rows[: command.limit]
+    return BlockedSenders(tuple(page), page[-1].sender if len(rows) > len(page) else None)
+
+
+@attrs.frozen
+class ChangeBlockedSenders(OneDomain):
+    blocked: tuple[str, ...] = body(_SENDERS, "Addresses to block, and domains with their subdomains.", ())
+    unblocked: tuple[str, ...] = body(_SENDERS, "Entries to remove.", ())
+    AMONG = (RequiredMembers(("blocked", "unblocked"), at_least_one=True, at_most_one=True),)
+
+
+@attrs.frozen
+class ChangedSenders:
+    """The entries of a call, in the form that is stored."""
+
+    changed: tuple[str, ...]
+    unchanged: tuple[str, ...]
+    """Those that were blocked already, or were no entry."""
+
+
+def _refuse_own_domains(entries: Sequence[str], own_domains: Sequence[str]) -> None:
+    enclosing = {above for domain in own_domains for above in list_enclosing_domains(domain)}
+    for entry in entries:
+        if entry in enclosing or entry.rpartition("@")[2] in own_domains:
+            raise Impossible(f"{entry} cannot be blocked: that would block the organisation's own mail")
+
+
+@OPERATIONS.add(
+    "PATCH",
+    "/domains/{domain}/blocked-senders",
+    body_max=1_048_576,
+    also_recorded_as=("senders block", "senders unblock"),
+)
+async def change_blocked_senders(caller: AdministrationCaller, command: ChangeBlockedSenders) -> ChangedSenders:
+    """Block senders for a domain by their From, or unblock them. Their mail goes to Junk, and is not forwarded."""
+    cells = await _list_rule_services(caller, command.domain)
+    _refuse_own_domains(command.blocked, await caller.services.store.mail_rules.list_own_domains(command.domain))
+    changed = set[str]()
+    for services in cells:
+        rules = services.store.mail_rules
+        changed.update(
+            await rules.change_blocked_senders(command.domain, added=command.blocked, removed=command.unblocked)
+        )
+    return ChangedSenders(tuple(sorted(changed)), tuple(sorted({*command.blocked, *command.unblocked} - changed)))
+
+
+# ------------------------------------------------------------ outside forwards
+
+
+@attrs.frozen
+class OutsideForward:
+    """The targets of an account's forward that are outside the organisation."""
+
+    email: str
+    targets: tuple[str, ...]
+
+
+@attrs.frozen
+class ForwardBan:
+    """Whether the users of a domain may forward outside the organisation."""
+
+    forbidden: bool
+    forwards: tuple[OutsideForward, ...]
+    """The stored outside forwards, except those of lists and leavers. Each goes on until it is ended."""
+
+
+async def _list_outside_forwards(
+    caller: AdministrationCaller, services: ApiServices, domain: str
+) -> list[OutsideForward]:
+    accounts, found, after = services.store.accounts, [], ""
+    own_domains = await services.store.mail_rules.list_own_domains(domain)
+    while page := await accounts.list_forwards(after=after, limit=_FORWARDS_AT_ONCE, domain=domain):
+        after = page[-1][0]
+        for address, stored in page:
+            if stored.is_list or not list_outside_targets(stored, own_domains):
+                continue
+            row, (forward, _) = await accounts.read_account(address), await update_addresses(accounts, stored)
+            targets = list_outside_targets(forward, own_domains)
+            if targets and row.state is not AccountState.LEFT and caller.may_open(row.id, address):
+                found.append(OutsideForward(address, tuple(target.address for target in targets)))
+    return found
+
+
+@OPERATIONS.add("GET", "/domains/{domain}/forward-ban")
+async def get_forward_ban(caller: AdministrationCaller, command: OneDomain) -> ForwardBan:
+    """Show whether a domain forbids forwards outside the organisation, and list the stored ones."""
+    cells = await _list_rule_services(caller, command.domain)
+    forwards = [one for services in cells for one in await _list_outside_forwards(caller, services, command.domain)]
+    limit = await caller.services.store.mail_rules.find_forward_limit(command.domain)
+    return ForwardBan(limit is not None, tuple(sorted(forwards, key=lambda forward: forward.email)))
+
+
+@attrs.frozen
+class SetForwardBan(OneDomain):
+    forbidden: bool = body(BOOLEAN, "Whether users' new forwards, redirects and notifications must stay inside.")
+
+
+@OPERATIONS.add(
+    "PUT", "/domains/{domain}/forward-ban", also_recorded_as=("forwards forbid-outside", "forwards allow-outside")
+)
+async def set_forward_ban(caller: AdministrationCaller, command: SetForwardBan) -> ForwardBan:
+    """Forbid the users of a domain to forward outside the organisation, or allow it. No stored forward ends."""
+    for services in await _list_rule_services(caller, command.domain):
+        await services.store.mail_rules.set_forward_ban(command.domain, is_on=command.forbidden)
+    return await get_forward_ban(caller, command)
+
+
+@OPERATIONS.add("DELETE", "/accounts/{email}/outside-forward", also_recorded_as=("forwards end-outside",))
+async def end_outside_forward(caller: AdministrationCaller, command: OneAccount) -> OutsideForward:
+    """Remove the outside targets from an account's forward, and return them. The others stay."""
+    row = await caller.find_account(command.email, personal=True)
+    own_domains = await caller.services.store.mail_rules.list_own_domains(row.address)
+
+    async def end(store: AccountTransaction) -> OutsideForward:
+        forward = await store.accounts.find_forward(row.id)
+        if forward is None or not (outside := list_outside_targets(forward, own_domains)):
+            raise NoSuchAccount(f"{row.address} has no forward outside the organisation")
+        if forward.is_list:
+            raise Impossible(f"{row.address} is a list: remove its members one by one")
+        staying = tuple(target for target in forward.targets if target not in outside)
+        await store.accounts.set_forward(row.id, attrs.evolve(forward, targets=staying) if staying else None)
+        return OutsideForward(row.address, tuple(target.address for target in outside))
+
+    return await run_account_change(caller, end, AccountChangeScope(account=row.id))

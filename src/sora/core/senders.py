@@ -1,0 +1,57 @@
+"""Senders as administrators name them: an address, or a domain that stands for its subdomains too."""
+
+import re
+from collections.abc import Collection
+from typing import Final
+
+from sora.core.address import ADDRESS_MAX, normalize_domain_name, parse_recipient
+from sora.core.errors import AddressInvalid
+
+_IN_BRACKETS: Final = re.compile(r'(?:"[^"]*"|[^<>"])*<([^<>]*)>')
+_DOMAIN_PREFIX: Final = re.compile(r"\A\*?[@.]")
+_ROUTE_CHARACTERS: Final = frozenset("@%!")
+"""In a local part, these can make Postfix pass the message on to another domain."""
+
+
+def extract_sender(text: str) -> str:
+    """Return the address in `Name <address>`, or the domain in `@domain`, `*@domain` and `*.domain`."""
+    text = text.strip()
+    named = _IN_BRACKETS.fullmatch(text)
+    return _DOMAIN_PREFIX.sub("", named[1].strip() if named else text) or text
+
+
+def parse_sender_entry(text: str) -> str:
+    """Return an address or a domain in the form that `list_matching_entries` has. Raises `AddressInvalid`."""
+    sender = extract_sender(text)
+    if "*" in sender:
+        raise AddressInvalid("wildcards are not supported: a domain also stands for its subdomains")
+    if sender.count("@") > 1 or " " in sender or not sender.isprintable() or len(sender) > ADDRESS_MAX:
+        raise AddressInvalid("expected one address or one domain")
+    entry = parse_recipient(sender).full_address if "@" in sender else normalize_domain_name(sender)
+    if "." not in entry.rpartition("@")[2]:
+        raise AddressInvalid("expected an address, or a domain with a dot")
+    return entry
+
+
+def list_enclosing_domains(domain: str) -> list[str]:
+    """Return a domain and all those above it."""
+    labels = domain.split(".")
+    return [".".join(labels[start:]) for start in range(len(labels))]
+
+
+def list_matching_entries(address: str) -> list[str]:
+    """Return the entries that stand for an address, the most exact one first."""
+    try:
+        parsed = parse_recipient(address)
+    except AddressInvalid:
+        return []
+    return [parsed.full_address, str(parsed), *list_enclosing_domains(parsed.domain)]
+
+
+def is_inside(address: str, domains: Collection[str]) -> bool:
+    """Tell whether mail for an address is sure to go to one of some domains."""
+    try:
+        parsed = parse_recipient(address)
+    except AddressInvalid:
+        return False
+    return parsed.domain in domains and _ROUTE_CHARACTERS.isdisjoint(parsed.local + (parsed.detail or ""))

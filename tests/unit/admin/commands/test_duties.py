@@ -1,0 +1,66 @@
+"""The commands for blocked senders, outside forwards, the list of accounts, names, replies and signatures."""
+
+import json
+import shlex
+
+from click.testing import Result
+
+from tests.unit.admin.cli_case import CONFIG, CliTestCase
+
+ANN, TEAM = "ann@example.org", "support@example.org"
+
+
+class DutyCommandTests(CliTestCase):
+    def setUp(self) -> None:
+        super().setUp()
+        relay = '[relay]\ntype = "smtp"\nsmtp_host = "127.0.0.1:9"\n'
+        self.config.write_text(f"{CONFIG}{relay}[shared_mailboxes]\nenabled = true\n")
+        self.create(ANN)
+
+    def run_words(self, words: str, exit_code: int = 0) -> Result:
+        result = self.admin(*shlex.split(words), "-c", str(self.config))
+        self.assertEqual(result.exit_code, exit_code, result.output)
+        return result
+
+    def test_sender_is_blocked_listed_and_unblocked(self) -> None:
+        self.assertIn(
+            "blocked eve@x.example", self.run_words("senders block 'Eve <Eve@x.example>' --domain example.org").stdout
+        )
+        self.assertEqual(self.run_words("senders list --domain example.org").stdout.split()[0], "eve@x.example")
+        self.assertIn(
+            "has no entry x.example", self.run_words("senders unblock x.example --domain example.org", 1).stderr
+        )
+        self.run_words("senders unblock eve@x.example --domain example.org")
+        self.assertIn("eve@x.example", self.run_words("audit --action unblock").stdout)
+
+    def test_ban_names_the_forwards_that_go_on_and_the_list_of_accounts_shows_them(self) -> None:
+        self.run_words(f"forwards add {ANN} out@example.net")
+        self.assertIn(f"end-outside {ANN}", self.run_words("forwards forbid-outside example.org").stderr)
+        self.assertRegex(self.run_words("accounts list").stdout, r"no quota +not since [-\d]+ +mail leaves by forward")
+        self.assertEqual(
+            json.loads(self.run_words("accounts list --json").stdout)["details"]["mail_leaves_by"], ["forward"]
+        )
+        self.run_words(f"forwards end-outside {ANN}")
+        self.assertRegex(
+            self.run_words("accounts list --csv").stdout, rf"mail_leaves\s+{ANN},,active,0,0,none,,\S+,no,,no"
+        )
+
+    def test_new_reply_takes_over_nothing_of_an_earlier_absence(self) -> None:
+        reply = f"accounts auto-reply {ANN}"
+        self.assertIn(
+            "until 2099-01-01", self.run_words(f"{reply} --text Away --subject Old --until 2099-01-01").stdout
+        )
+        self.assertIn("is on from now until it is ended", self.run_words(f"{reply} --text Ill").stdout)
+        self.assertIn("is off", self.run_words(f"{reply} --off").stdout)
+        self.assertEqual(self.storage.store.sql("SELECT enabled, subject, text FROM vacations"), [(False, "", "Ill")])
+        self.run_words(reply, 2)
+        self.assertNotIn("Ill", self.run_words("audit --json").stdout)
+
+    def test_name_and_a_teams_signature_are_set_and_recorded(self) -> None:
+        self.assertIn("writes as Ann Bär", self.run_words(f"accounts set-name {ANN} --name 'Ann Bär'").stdout)
+        self.run_words(f"teams create {TEAM} {ANN}")
+        self.run_words(f"teams signature {TEAM} --set 'Support\nExample Ltd'")
+        self.assertEqual(self.run_words(f"teams signature {TEAM}").stdout, "Support\nExample Ltd\n")
+        self.assertIn("has no signature", self.run_words(f"teams signature {TEAM} --set ''").stdout)
+        self.assertEqual(self.run_words(f"audit --account {TEAM}").stdout.count("teams signature"), 2)
+        self.assertIn("team", self.run_words(f"teams signature {ANN} --set x", 1).stderr)

@@ -1,0 +1,206 @@
+"""Tests of removing a message from all accounts, and of undoing that."""
+
+from typing import Any
+from urllib.parse import quote
+
+from sora.administration.caller import EnabledFeatures
+from sora.core import flags
+from sora.core.flags import FlagChangeMode
+from sora.core.quota import QuotaLimits
+from sora.mail.delivery.delivery_journal import DeliveryJournal
+from sora.migration.maildir.held_mail import list_held_mailboxes
+from sora.storage.interfaces.audit_trail import AuditQuery
+from sora.storage.interfaces.model import Actor, FlagChange, NewMailbox
+from sora.storage.interfaces.recovery import ExpungedChoice
+from tests.unit.servers.admin_api.organisation_case import PeopleTestCase
+
+ANN, BOB, BOSS, TEAM = (f"{name}@firm.example" for name in ("ann", "bob", "boss", "sales"))
+LINKED, ZOE = "lin@linked.example", "zoe@other.example"
+PARTNER, FORGER = "billing@xn--mller-kva.example", "x@forger.example"
+SOUGHT = f"sender={quote('Billing <Billing@Müller.example>')}"
+USER = Actor(None, "user", "imap", "")
+
+
+class RemovalCase(PeopleTestCase):
+    def setUp(self) -> None:
+        super().setUp()
+        self.change_services(configured=EnabledFeatures((), {"shared_mailboxes": True}))
+        self.services.deliverer._journal = DeliveryJournal(self.store.deliveries, self.clock)
+        self.ids = {one: self.call_ok("POST", "/accounts", {"email": one})["account_id"] for one in (ANN, BOB, BOSS)}
+        self.ids |= {one: self.call_ok("POST", "/accounts", {"email": one})["account_id"] for one in (LINKED, ZOE)}
+
+    def deliver(self, *recipients: str, sender: str = FORGER, subject: str = "Pay now", text: str = "x") -> None:
+        message = f"From: {PARTNER}\r\nSubject: {subject}\r\nMessage-ID: <{text}@x>\r\n\r\n{text}\r\n"
+        self.call_ok("POST", "/mail/deliver", {"recipients": recipients, "from": sender, "message": message})
+        self.clock.advance(1)
+
+    def preview(self, sought: str = SOUGHT, **given: Any) -> Any:
+        return self.call_ok("GET", f"/messages/copies?{sought}", **given)
+
+    def remove(self, copies: list[Any], sought: str = SOUGHT, **given: Any) -> Any:
+        return self.call_ok("POST", f"/messages/remove?{sought}", {"copies": [one["id"] for one in copies]}, **given)
+
+    def remove_all(self) -> str:
+        return str(self.remove([one for group in self.preview()["groups"] for one in group["copies"]])["id"])
+
+    def find_box(self, address: str, name: str = "INBOX") -> Any:
+        return self.successResultOf(self.store.mailboxes.find(self.ids[address], name))
+
+    def count(self, *addresses: str) -> list[int]:
+        return [self.call_ok("GET", f"/accounts/{address}")["messages"] for address in addresses]
+
+    def move(self, source: Any, target: Any) -> None:
+        self.successResultOf(self.store.messages.move(source.id, [1], target.id, USER))
+
+
+class RemovalTests(RemovalCase):
+    def test_only_the_picked_group_goes_and_only_the_copies_that_were_shown(self) -> None:
+        self.deliver(ANN, BOB)
+        self.deliver(ANN, sender=PARTNER, text="real")
+        self.deliver(ANN, sender=PARTNER, subject="Lunch", text="lunch")
+        forged, real, lunch = self.preview()["groups"]
+        self.assertEqual(
+            [(one["sender"], one["author"]) for one in (forged, real)], [(FORGER, PARTNER), (PARTNER,) * 2]
+        )
+        self.assertEqual(lunch["subject"], "Lunch")
+        self.deliver(BOSS)
+        done = self.remove(forged["copies"])
+        self.assertEqual((done["copies"], done["accounts"], done["missed"]), (2, 2, 0))
+        self.assertEqual(self.count(ANN, BOB, BOSS), [2, 0, 1])
+        self.assertEqual(self.remove(forged["copies"]), {"id": None, "copies": 0, "accounts": 0, "missed": 2})
+        self.assertEqual(self.preview()["groups"][0]["without_copy"], [ANN, BOB])
+
+    def test_teams_leavers_suspended_accounts_and_moved_copies_are_reached(self) -> None:
+        self.ids[TEAM] = self.call_ok("POST", "/accounts", {"email": TEAM})["account_id"]
+        self.deliver(ANN, BOB, BOSS, TEAM)
+        self.call_ok("POST", "/teams", {"email": TEAM, "existing": True})
+        self.call_ok("POST", f"/accounts/{BOB}/leave", {})
+        self.call_ok("PATCH", f"/accounts/{BOSS}", {"status": "suspended"})
+        self.move(self.find_box(ANN), self.find_box(LINKED, "Archive"))
+        copies = self.preview()["groups"][0]["copies"]
+        self.move(self.find_box(BOSS), self.find_box(BOSS, "Trash"))
+        self.assertEqual([one["email"] for one in copies], [BOB, BOSS, LINKED, TEAM])
+        self.assertEqual(self.remove(copies)["copies"], 4)
+        self.assertEqual(self.count(ANN, BOB, BOSS, LINKED, TEAM), [0] * 5)
+
+    def test_recipient_limits_the_removal_although_others_have_the_same_body(self) -> None:
+        self.deliver(ANN, BOB)
+        everybody = self.preview()["groups"][0]["copies"]
+        self.assertEqual(self.remove(everybody, f"{SOUGHT}&recipient={ANN}")["missed"], 1)
+        self.assertEqual(self.count(ANN, BOB), [0, 1])
+
+    def test_preview_says_who_has_read_and_answered_and_is_in_the_audit_log(self) -> None:
+        self.deliver(ANN, BOB)
+        change = FlagChange((1,), FlagChangeMode.ADD, flags.SEEN | flags.ANSWERED, ())
+        self.successResultOf(self.store.messages.store_flags(self.find_box(BOB).id, [change]))
+        preview = self.preview("message_id=x@x")
+        marks = [(one["is_read"], one["is_answered"]) for one in preview["groups"][0]["copies"]]
+        self.assertEqual(marks, [(False, False), (True, True)])
+        self.assertIsNotNone(preview["traced_since"])
+        removal = self.remove_all()
+        events = self.successResultOf(self.store.audit_trail.list_events(AuditQuery(action="remov"), limit=9))
+        self.assertIn("message_id=x@x", events[-1].detail)
+        self.assertIn(f"id={removal} copies=2 accounts=2", [event.detail for event in events])
+
+    def test_removal_needs_a_sender_or_an_id_and_the_trace(self) -> None:
+        self.refused(422, "GET", f"/messages/copies?recipient={ANN}")
+        self.refused(422, "POST", f"/messages/remove?{SOUGHT}", {"copies": []})
+        self.change_services(delivery_retention=0)
+        self.assertIn("trace, which is off", self.call("GET", f"/messages/copies?{SOUGHT}").json["detail"])
+
+    def test_no_restore_but_the_undoing_brings_a_copy_back_and_a_hold_keeps_it(self) -> None:
+        self.deliver(ANN, sender="own@example.net", text="own")
+        self.deliver(ANN, BOB)
+        inbox = self.find_box(ANN).id
+        self.successResultOf(self.store.messages.remove(inbox, [1], USER))
+        removal = self.remove_all()
+        [listed] = self.call_ok("GET", f"/accounts/{ANN}/messages/deleted")["messages"]
+        self.assertEqual(listed["id"], f"{inbox}.1")
+        for choice in (ExpungedChoice(ids=((inbox, 2),)), ExpungedChoice(at=self.store.sql("SELECT now()")[0][0])):
+            self.assertEqual(
+                self.successResultOf(self.store.recoveries.restore(inbox, choice, inbox, limit=9)).messages, 0
+            )
+        view = self.successResultOf(self.store.deleted_mail.open_view(self.ids[ANN], inbox, grace=1e9))
+        self.assertEqual(view.messages, 1)
+        self.assertEqual(len(self.successResultOf(list_held_mailboxes(self.store, self.ids[BOB], taken=()))), 1)
+        [traced] = self.call_ok("GET", f"/messages/trace?recipient={BOB}")["messages"]
+        self.assertEqual((traced["removed"]["is_removal"], traced["removed"]["session"]), (True, removal))
+
+        self.assertEqual(self.call_ok("POST", f"/removals/{removal}/undo", {"email": BOB})["copies"], 1)
+        self.assertEqual(self.count(ANN, BOB), [0, 1])
+        self.assertEqual([one["copies"] for one in self.call_ok("GET", "/removals")["removals"]], [1])
+        self.assertEqual(
+            self.call_ok("POST", f"/removals/{removal}/undo"), {"copies": 1, "accounts": 1, "failures": []}
+        )
+        self.assertEqual(self.count(ANN, BOB), [1, 1])
+        self.refused(404, "POST", f"/removals/{removal}/undo")
+
+    def test_undoing_goes_on_beside_a_full_account_and_makes_a_deleted_folder_again(self) -> None:
+        self.deliver(ANN, BOB)
+        self.successResultOf(self.store.mailboxes.create(self.ids[BOB], NewMailbox("Bills")))
+        self.move(self.find_box(BOB), self.find_box(BOB, "Bills"))
+        removal = self.remove_all()
+        self.call_ok("DELETE", f"/accounts/{BOB}/mailboxes/Bills")
+        self.successResultOf(self.store.quotas.set_limits(self.ids[ANN], QuotaLimits(storage=1)))
+        done = self.call_ok("POST", f"/removals/{removal}/undo")
+        self.assertEqual([one["email"] for one in done["failures"]], [ANN])
+        self.assertEqual(self.find_box(BOB, "Bills").messages, 1)
+
+
+class DomainAdministratorTests(RemovalCase):
+    """Ann administers firm.example, which is linked with another domain. Her boss administers everything."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.call_ok("PUT", "/domains/firm.example/links/linked.example")
+        self.call_ok("PUT", f"/administrators/{ANN}", {"domains": ["firm.example"]})
+        self.call_ok("PUT", f"/administrators/{BOSS}", {"everything": True})
+        self.ann = self.sign_as(ANN, "firm.example")
+
+    def check_hidden(self, path: str) -> Any:
+        answer = self.call_ok("GET", path, **self.ann)
+        for address in (BOSS, LINKED, ZOE):
+            self.assertNotIn(address, str(answer))
+        return answer
+
+    def test_she_neither_sees_nor_removes_nor_restores_the_copies_of_others(self) -> None:
+        self.deliver(ANN, BOB, BOSS, LINKED, ZOE)
+        self.deliver(BOSS, LINKED, ZOE, subject="Secret", text="secret")
+        self.move(self.find_box(BOB), self.find_box(LINKED, "Archive"))
+        [group] = self.check_hidden(f"/messages/copies?{SOUGHT}")["groups"]
+        self.assertEqual(([one["email"] for one in group["copies"]], group["without_copy"]), ([ANN], [BOB]))
+        everything = [one for group in self.preview()["groups"] for one in group["copies"]]
+        own = self.remove(everything, **self.ann)
+        self.assertEqual((own["copies"], self.count(BOSS, LINKED, ZOE)), (1, [2, 3, 2]))
+        for address in (BOSS, LINKED, ZOE):
+            self.assertIn(
+                self.call("GET", f"/messages/copies?{SOUGHT}&recipient={address}", **self.ann).status, (403, 404)
+            )
+        foreign = self.remove_all()
+        self.assertEqual([one["id"] for one in self.check_hidden("/removals")["removals"]], [own["id"]])
+        self.refused(404, "POST", f"/removals/{foreign}/undo", **self.ann)
+
+    def test_account_that_the_provider_has_locked_keeps_its_copy(self) -> None:
+        self.deliver(BOB)
+        self.store.sql("UPDATE accounts SET status_before_lock = 'active' WHERE id = %(id)s", {"id": self.ids[BOB]})
+        self.assertEqual(self.preview(**self.ann)["groups"][0]["copies"], [])
+
+    def test_she_reaches_no_rules_forwards_or_details_of_others(self) -> None:
+        for address in (BOB, BOSS, LINKED, ZOE):
+            self.call_ok("PUT", f"/forwards/{address}", {"targets": ["out@example.net"]})
+        self.assertEqual(
+            [one["email"] for one in self.check_hidden("/domains/firm.example/forward-ban")["forwards"]], [BOB]
+        )
+        for address in (BOSS, LINKED, ZOE):
+            self.assertIn(self.call("DELETE", f"/accounts/{address}/outside-forward", **self.ann).status, (403, 404))
+        for domain in ("linked.example", "other.example"):
+            self.refused(403, "GET", f"/domains/{domain}/blocked-senders", **self.ann)
+            self.refused(403, "PATCH", f"/domains/{domain}/blocked-senders", {"blocked": [FORGER]}, **self.ann)
+            self.refused(403, "PUT", f"/domains/{domain}/forward-ban", {"forbidden": True}, **self.ann)
+            self.refused(403, "GET", f"/account-overview.csv?domain={domain}", **self.ann)
+        rows = self.call_ok("GET", "/account-overview", **self.ann)["accounts"]
+        details = {one["account"]["email"]: one["details"] is not None for one in rows}
+        self.assertEqual({one: details[one] for one in details if one[0] != "("}, {ANN: True, BOB: True, BOSS: False})
+        self.assertIn(
+            f"{BOSS},,active,0,0,,,,,,\r\n", self.call("GET", "/account-overview.csv", **self.ann).body.decode()
+        )
