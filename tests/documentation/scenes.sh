@@ -336,10 +336,11 @@ receive_phishing() {
     wait_for sh -c 'sora-admin messages trace --sender x@forger.example --recipient ann@example.org'
 }
 
-find_forged_group() {
+pick_forged_group() {
     sora-admin messages remove --sender billing@partner.example --since 2h --json 2> /dev/null |
-        jq -r '.groups[] | select(.sender == "x@forger.example") | .id'
+        jq -r '.groups[] | select(.sender == "x@forger.example") | .id' > /run/picked-group
 }
+[ ! -e /run/picked-group ] || GROUP=$(< /run/picked-group)
 
 expect_only_real_invoice() {
     in_mailbox ann@example.org INBOX "assert len(imap.search(None, 'FROM partner')[1][0].split()) == 1"
