@@ -78,6 +78,7 @@ _AFTER_KINDS: Final = """
   another account. An included script stops with the one that includes it.
 * Ending a script deactivates it, and takes it off its folders. If the configuration runs it by its name, it is renamed.
 * The list has the first 1,000 waiting messages. Stopped mail does not expire, and `relay retry --all` leaves it alone.
+  Securing also stops the mail that a suspension has made fail.
 * A list keeps its members and its forwarded mail.
 
 ## When sign-ins end

@@ -77,6 +77,7 @@ class AccessStore(Protocol):
     def stop_waiting_mail(self, account: AccountId, id: int | None, *, redirects: bool = True) -> "Deferred[int]":
         """Keep one such message, or with None all, in the queue until it is retried by its id. Returns their number.
 
+        That includes mail which was given up because the account was suspended.
         Without `redirects`, forwarded mail goes on.
         """
 

@@ -25,8 +25,11 @@ SUBMISSION_TYPE: Final = "EmailSubmission"
 class SenderInactive(NotPermitted):
     """The account that would send mail is suspended or deleted."""
 
+    TEXT = "the account is not active"
+    """The queue stores this with the mail that it gives up, and finds that mail by it."""
+
     def __init__(self) -> None:
-        super().__init__("the account is not active")
+        super().__init__(self.TEXT)
 
 
 class OrganisationPaused(SenderInactive):

@@ -8,6 +8,7 @@ from sora.storage.interfaces.identities import IdentitySettings
 from sora.storage.interfaces.mailbox_events import SCRIPT_ENTRY
 from sora.storage.interfaces.outbox import OutgoingReason
 from sora.storage.interfaces.second_factors import FactorKind, NewFactor
+from sora.storage.interfaces.submissions import SenderInactive
 from sora.storage.interfaces.vacations import VacationRow
 from tests.unit.servers.admin_api.access_case import ANN, BOB, BOSS, REDIRECT, THIEF, AccessCase
 
@@ -131,6 +132,16 @@ class EndingTests(AccessCase):
         [stopped] = self.list_entries("waiting_mail")
         self.assertFalse(stopped["is_on"])
         self.assertEqual(self.call_ok("POST", f"/relay/queue/{stopped['id']}/retry")["state"], "pending")
+
+    def test_securing_stops_mail_that_an_earlier_suspension_has_made_fail_but_no_bounced_mail(self) -> None:
+        self.queue(OutgoingReason.SUBMISSION)
+        due, bounced = (int(one["id"]) for one in self.list_entries("waiting_mail"))
+        self.successResultOf(self.store.outbox.give_up(due, str(SenderInactive())))
+        self.successResultOf(self.store.outbox.give_up(bounced, "550 5.1.1 no such user"))
+        self.assertEqual(self.call_ok("POST", f"/accounts/{BOB}/secure")["stopped_mail"], 1)
+        self.assertEqual(self.call_ok("POST", "/relay/retry")["messages"], 1)
+        states = {int(one["id"]): one["is_on"] for one in self.list_entries("waiting_mail")}
+        self.assertEqual(states, {due: False, bounced: True})
 
     def test_suspension_and_new_password_clear_nothing(self) -> None:
         before = {one for one in self.list_all() if one[0] != "password"}

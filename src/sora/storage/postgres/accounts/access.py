@@ -10,6 +10,7 @@ from sora.core.ids import AccountId
 from sora.storage.interfaces.access import AccountFacts, FolderScript, PushRow, WaitingMailRow
 from sora.storage.interfaces.holds import QueueHold
 from sora.storage.interfaces.mailbox_events import SCRIPT_ENTRY
+from sora.storage.interfaces.submissions import SenderInactive
 from sora.storage.postgres.accounts.forward_columns import parse_forward
 from sora.storage.postgres.accounts.push_subscriptions import IS_SUBSCRIPTION_ALIVE
 from sora.storage.postgres.connection.statement import SqlStatement, format_integers
@@ -34,8 +35,8 @@ SELECT id, reason, recipient, created_at, next_at, failed_at IS NOT NULL, coales
 _STOP_MAIL: Final = SqlStatement(f"""
 WITH stopped AS (
     UPDATE outbox SET failed_at = now(), error = '{QueueHold.STOPPED.value}'
-     WHERE {_IS_OWN_MAIL} AND failed_at IS NULL AND coalesce(id = %(id)s::bigint, true)
-       AND (%(redirects)s::boolean OR reason <> 'redirect')
+     WHERE {_IS_OWN_MAIL} AND (failed_at IS NULL OR error = '{SenderInactive.TEXT}')
+       AND coalesce(id = %(id)s::bigint, true) AND (%(redirects)s::boolean OR reason <> 'redirect')
     RETURNING id
 )
 SELECT count(*) FROM stopped
