@@ -51,6 +51,24 @@ class AdminPageAccessTests(AdminPageTests):
 
         await self.visit(use)
 
+    async def test_share_that_is_narrowed_to_a_subfolder_keeps_that_subfolder(self) -> None:
+        def use(user: AdminPageUser) -> None:
+            self.open_account(user)
+            user.manage("PUT", f"/accounts/{BEA}/mailboxes/INBOX/acl/{CARL}", {"rights": "read"})
+            for name in ("INBOX/kept", "INBOX/other"):
+                user.manage("POST", f"/accounts/{BEA}/mailboxes", {"name": name})
+            user.browser.run("location.reload()")
+            user.browser.wait("document.querySelector('#sharing')?.innerText.includes('other')")
+            user.tick("#sharing li button")
+            user.choose("#shared-folder", "INBOX/kept")
+            user.fill(reader=CARL)
+            user.click("Save")
+            user.see("Saved", "#account-message")
+            shares = user.manage("GET", f"/profiles/{BEA}")["shares"]
+            self.assertEqual([(one["mailbox"], one["rights"]) for one in shares], [("INBOX/kept", "lr")])
+
+        await self.visit(use)
+
 
 @long_test
 class WebmailAccessTests(FolderTests):

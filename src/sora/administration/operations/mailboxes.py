@@ -1,5 +1,6 @@
 """Operations on the mailboxes of accounts and on their access control lists (RFC 4314)."""
 
+from collections.abc import Sequence
 from http import HTTPStatus
 from typing import TYPE_CHECKING
 
@@ -199,19 +200,23 @@ def parse_given_rights(caller: AdministrationCaller, rights: str) -> Rights:
 async def set_rights(
     caller: AdministrationCaller,
     store: "AccountTransaction",
-    mailbox: MailboxId,
-    identifier: str,
-    rights: str,
+    changes: Sequence[tuple[MailboxId, str, str]],
+    *,
     negative: bool = False,
 ) -> None:
-    """Replace an identifier's rights in a mailbox and in their inherited copies. Name the subfolders that have more."""
-    given = parse_right_words(rights) if negative else parse_given_rights(caller, rights)
-    await store.grants.change_rights(
-        mailbox, identifier, RightsEdit.REPLACE, given, negative=negative, with_copies=True
-    )
-    if not negative and (names := await store.grants.list_wider_subfolders(mailbox, identifier)):
-        extent = "with more rights " if given else ""
-        caller.notices.add(f"these subfolders are still shared {extent}with {identifier}: {format_names(names)}")
+    """Replace rights in mailboxes and in their inherited copies. Name the subfolders that have more in the end.
+
+    Each change has a mailbox, an identifier and its new rights.
+    """
+    for mailbox, identifier, rights in changes:
+        given = parse_right_words(rights) if negative else parse_given_rights(caller, rights)
+        await store.grants.change_rights(
+            mailbox, identifier, RightsEdit.REPLACE, given, negative=negative, with_copies=True
+        )
+    for mailbox, identifier, rights in () if negative else changes:
+        if names := await store.grants.list_wider_subfolders(mailbox, identifier):
+            extent = "with more rights " if rights else ""
+            caller.notices.add(f"these subfolders are still shared {extent}with {identifier}: {format_names(names)}")
 
 
 async def _find_mailbox_id(caller: AdministrationCaller, email: str, name: str) -> MailboxId:
@@ -239,7 +244,8 @@ class Grant(OneMailbox):
 async def grant_rights(caller: AdministrationCaller, command: Grant) -> AccessList:
     """Set the rights of a user or group."""
     mailbox = await _find_mailbox_id(caller, command.email, command.mailbox)
-    await set_rights(caller, caller.services.store, mailbox, command.identifier, command.rights, command.negative)
+    change = mailbox, command.identifier, command.rights
+    await set_rights(caller, caller.services.store, [change], negative=command.negative)
     return await _read_access_list(caller, mailbox)
 
 
@@ -257,7 +263,7 @@ class Revoke(OneMailbox):
 async def revoke_rights(caller: AdministrationCaller, command: Revoke) -> AccessList:
     """Remove a user or group from the access control list."""
     mailbox = await _find_mailbox_id(caller, command.email, command.mailbox)
-    await set_rights(caller, caller.services.store, mailbox, command.identifier, "", command.negative)
+    await set_rights(caller, caller.services.store, [(mailbox, command.identifier, "")], negative=command.negative)
     return await _read_access_list(caller, mailbox)
 
 
@@ -309,7 +315,7 @@ async def grant_acl(caller: AdministrationCaller, command: GrantAcl) -> Acl:
     """Set the rights of a user or group."""
     owner = await caller.find_account(command.owner)
     mailbox = await caller.services.mailboxes.find(owner.id, command.mailbox)
-    await set_rights(caller, caller.services.store, mailbox.id, command.identifier, command.rights)
+    await set_rights(caller, caller.services.store, [(mailbox.id, command.identifier, command.rights)])
     return await show_acl(caller, AskAcl(owner=command.owner, mailbox=command.mailbox))
 
 

@@ -191,6 +191,19 @@ class InheritedRightsTests(AccessCase):
         self.assertEqual(self.read_rights(), kept)
         self.assertEqual([name in notice for name in (*kept, "P/b/deep")], [True, True, True, False])
 
+    def test_profile_names_only_the_subfolders_that_are_shared_after_all_its_changes(self) -> None:
+        self.create("P", "P/a", "P/b", "P-other")
+
+        def change(rights: str | None, *names: str) -> str:
+            shares = [{"identifier": ANN, "mailbox": name, "rights": rights} for name in names]
+            version = self.call_ok("GET", f"/profiles/{BOB}")["version"]
+            answer = self.call("PATCH", f"/profiles/{BOB}", {"version": version, "shares": shares})
+            self.assertEqual(answer.status, 200, answer.body)
+            return unquote(answer.headers.get("sora-notice", ""))
+
+        self.assertEqual([change(level, "P", "P/a", "P/b", "P-other") for level in ("write", "read")], ["", ""])
+        self.assertEqual(change(None, "P", "P/a"), f"these subfolders are still shared with {ANN}: P/b")
+
     def test_level_read_leaves_the_owners_read_marks_alone_unless_readers_have_their_own(self) -> None:
         self.create("A", "B", "C")
         self.share(BOB, "A", ANN, "READ")
