@@ -58,7 +58,7 @@ def install_tools() -> None:
     shutil.copytree(ROOT / SETTINGS, TOOLS, dirs_exist_ok=True)
     lock, installed = TOOLS / "package-lock.json", TOOLS / "node_modules/installed-lock.json"
     if not installed.exists() or installed.read_bytes() != lock.read_bytes():
-        if subprocess.call(["npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund"], cwd=TOOLS):
+        if subprocess.call(["npm", "ci", "--engine-strict", "--ignore-scripts", "--no-audit", "--no-fund"], cwd=TOOLS):
             sys.exit("npm could not install ESLint and tsc")
         shutil.copy(lock, installed)
 
@@ -91,7 +91,7 @@ def main() -> None:
     if not new:
         return
     if not (shutil.which("node") and shutil.which("npm")):
-        sys.exit(f"ESLint and tsc must check {new[0]}: install Node.js 18.18 or newer and npm (Debian: nodejs npm)")
+        sys.exit(f"ESLint and tsc must check {new[0]}: install Node.js 26 or newer, with npm")
     install_tools()
     if not all([run_eslint(new), run_tsc(new, scripts.difference(new))]):
         sys.exit("the JavaScript files have the faults above")

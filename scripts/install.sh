@@ -20,7 +20,7 @@ show_progress() {
 }
 
 if ! $python -c 'import sys; sys.exit(sys.version_info < (3, 11))'; then
-  echo "sora needs Python 3.11 or newer, and $python is not; name another, as in: make run PYTHON=python3.12"
+  echo "sora needs Python 3.11 or newer, and $python is not; name another, as in: make run PYTHON=python3.15"
   exit 1
 fi
 [ -n "${ANY_SYSTEM-}" ] || $python scripts/check_system.py

@@ -18,11 +18,15 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [check, changed, bare, shipped, long 1/4, long 2/4, long 3/4, long 4/4]
+        stage: [check, changed, newest, bare, shipped, long 1/4, long 2/4, long 3/4, long 4/4]
     steps:
       - uses: actions/checkout@v5
         with: {fetch-depth: 0, persist-credentials: false}
-      - run: sudo .ci/run ${{ matrix.stage }} --debian bookworm
+      - uses: actions/setup-python@v6
+        with: {python-version: "3.15\n3.14"}
+      - uses: actions/setup-node@v5
+        with: {node-version: 26}
+      - run: sudo env "PATH=$PATH" .ci/run ${{ matrix.stage }} --debian bookworm
 
   nightly:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
@@ -43,7 +47,11 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with: {fetch-depth: 0, persist-credentials: false}
-      # The runner's image has Node, Go, Java, Maven and Ruby.
+      # The runner's image has Go, which fetches the version of go.mod, and Maven and Ruby.
+      - uses: actions/setup-node@v5
+        with: {node-version: 26}
+      - uses: actions/setup-java@v5
+        with: {distribution: temurin, java-version: 25}
       - run: make test-libraries
 
   newest-python:
@@ -52,7 +60,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test, test-long, test-compatible]
+        target: [test-long, test-compatible]
     steps:
       - uses: actions/checkout@v5
         with: {fetch-depth: 0, persist-credentials: false}

@@ -17,6 +17,7 @@ from tests.support.programs import CHECKOUT, ProgramFailed
 
 USUAL_RELEASE: Final = "bookworm"
 """Debian 12 has the oldest Python that sora supports."""
+NEWEST_PYTHON: Final = "python3.15"
 README_PACKAGES: Final = "git make python3 python3-venv"
 USER: Final = "newcomer"
 CLONE: Final = f"/home/{USER}/a clone/sora"
@@ -81,9 +82,10 @@ class StageRunner:
         """The runner's option that leaves out the tests of the stage `changed`, once they have passed."""
 
     def run_check(self) -> None:
-        if shutil.which("npm") is None:
-            install_on_host("npm")
         self._run_script(None, "make check")
+
+    def run_newest(self) -> None:
+        self._run_script(None, f"make test VENV=build/newest PYTHON={NEWEST_PYTHON}")
 
     def run_changed(self, base_name: str) -> None:
         base = find_base(base_name)

@@ -49,7 +49,7 @@ class StageTests(unittest.SynchronousTestCase):
 
     def test_all_stages_run_with_the_cheapest_first(self) -> None:
         targets = re.findall(r"(?m)^(\w+) (?:\w+ )?make (\S+)", "\n".join(self.list_steps()))
-        expected = "host check, shipped test-changed, bare test, shipped test, shipped test-long"
+        expected = "host check, shipped test-changed, host test, bare test, shipped test, shipped test-long"
         self.assertEqual(", ".join(map(" ".join, targets)), expected)
 
     def test_failed_check_ends_the_run_before_a_debian_is_made(self) -> None:

@@ -23,5 +23,5 @@ def find_stem(word: str, language: str) -> str:
         if word.endswith(ending):
             word = word.removesuffix(ending) + accented
             break
-    # Threads must not share a stemmer, and a new one costs little. It is PyStemmer's where that is installed.
+    # Threads must not share a stemmer, and a new one costs little. It is PyStemmer's.
     return fold_letters(snowballstemmer.stemmer(language).stemWord(word))

@@ -11,7 +11,6 @@ import sora
 from sora.core.stems import LANGUAGES, find_stem
 from sora.core.text import fold_letters
 from tests.support.long import long_test
-from tests.support.needs import require
 
 TEXTS = Path(sora.__file__).parent / "webmail/texts"
 
@@ -23,7 +22,6 @@ def make_pure_stemmer(language: str) -> object:
 class StemmerTests(unittest.SynchronousTestCase):
     @long_test
     def test_pure_and_compiled_stemmers_agree_on_the_words_of_all_translations(self) -> None:
-        require("PyStemmer")
         text = " ".join(path.read_text("utf-8") for path in TEXTS.rglob("*.js*"))
         words = set(re.findall(r"[^\W\d_]{3,}", fold_letters(text.lower())))
         self.assertGreater(len(words), 3_000)
