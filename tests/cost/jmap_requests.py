@@ -153,6 +153,8 @@ class CostlyAccount(JmapTestCase):
             "maxChanges": [1],
             "targets": [[f"p{number}@example.net" for number in many], texts],
             "keepCopy": [True],
+            "kind": ["share"],
+            "entry": texts,
             "text": [*texts, "\ufdfa " * 50],
             "filter": filters,
             "sort": sorts,

@@ -91,7 +91,7 @@ class SignInEndingTests(OperatedCase):
         domains = f"--domain {domain}"
         if event in NEW_ADDRESSES:
             run(f"domains link {domain} other.{domain} --yes")
-            run(f"accounts update --email {ann} --add-alias {NEW_ADDRESSES[event].format(**names)}")
+            run(f"accounts update --email {ann} --new-domain --add-alias {NEW_ADDRESSES[event].format(**names)}")
         if event == "rename_to_factor":
             run(f"second-factor require other.{domain}")
             domains += f" --domain other.{domain}"

@@ -164,10 +164,10 @@ class BackupTests(BackupCase):
             [
                 f"as before again in accounts: {ANN} (status: active)",
                 "in api keys again: panel",
-                f"removed from legal holds: {ANN}",
                 f"as before again in passwords: {ANN}",
             ],
         )
+        self.assertEqual(server().execute(name, "SELECT count(*) FROM holds"), [(1,)])
 
     @long_test
     async def test_database_restore_keeps_the_tables_of_other_sql_schemas(self) -> None:

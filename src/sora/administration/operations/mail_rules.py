@@ -1,7 +1,7 @@
 """Operations on a domain's rules for mail: its blocked senders, and the ban on outside forwards."""
 
 from collections.abc import Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import attrs
 
@@ -19,7 +19,9 @@ from sora.rest.operation import OperationList, RequiredMembers, body, query
 from sora.rest.value_kinds import BOOLEAN, AuditRule, list_of, text
 from sora.storage.interfaces.accounts import AccountChangeScope
 from sora.storage.interfaces.mail_rules import BlockedSender
-from sora.storage.interfaces.mail_store import AccountTransaction
+
+if TYPE_CHECKING:
+    from sora.storage.interfaces.mail_store import AccountTransaction
 
 OPERATIONS = OperationList()
 
@@ -188,7 +190,7 @@ async def end_outside_forward(caller: AdministrationCaller, command: OneAccount)
     row = await caller.find_account(command.email, personal=True)
     own_domains = await caller.services.store.mail_rules.list_own_domains(row.address)
 
-    async def end(store: AccountTransaction) -> OutsideForward:
+    async def end(store: "AccountTransaction") -> OutsideForward:
         forward = await store.accounts.find_forward(row.id)
         if forward is None or not (outside := list_outside_targets(forward, own_domains)):
             raise NoSuchAccount(f"{row.address} has no forward outside the organisation")

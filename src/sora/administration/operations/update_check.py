@@ -1,5 +1,7 @@
 """Tries several changes of an account together, so that a command is refused before it makes the first one."""
 
+from typing import TYPE_CHECKING
+
 import attrs
 
 from sora.administration.caller import AdministrationCaller
@@ -19,7 +21,9 @@ from sora.core.errors import AccountExists
 from sora.rest.operation import OperationList, body
 from sora.rest.value_kinds import BOOLEAN, list_of
 from sora.storage.interfaces.accounts import AccountStatus, describe_taken_address
-from sora.storage.interfaces.mail_store import AccountTransaction
+
+if TYPE_CHECKING:
+    from sora.storage.interfaces.mail_store import AccountTransaction
 
 OPERATIONS = OperationList()
 
@@ -47,7 +51,7 @@ async def check_account_update(caller: AdministrationCaller, command: CheckAccou
         raise AccountExists(describe_taken_address(alias, holder, AccountStatus.ACTIVE))
     password = await prepare_update(caller, row, command)
 
-    async def write(store: AccountTransaction) -> None:
+    async def write(store: "AccountTransaction") -> None:
         await store.accounts.release_addresses(added)
         for alias in added:
             await store.accounts.add_alias(row.id, alias)
