@@ -19,7 +19,7 @@ from sora.administration.operations.domains import NEW_DOMAIN_HELP
 from sora.administration.parameters import NEW_ADDRESS
 from sora.core.errors import AccountExists
 from sora.rest.operation import OperationList, body
-from sora.rest.value_kinds import BOOLEAN, list_of
+from sora.rest.value_kinds import BOOLEAN, ValueRole, list_of
 from sora.storage.interfaces.accounts import AccountStatus, describe_taken_address
 
 if TYPE_CHECKING:
@@ -30,12 +30,15 @@ OPERATIONS = OperationList()
 
 @attrs.frozen
 class CheckAccountUpdate(UpdateAccount):
-    added_aliases: tuple[str, ...] = body(list_of(NEW_ADDRESS, ALIASES_MAX), "Addresses to add.", ())
+    # With the role `NEW_ALIAS`, the check would end the former owner of an abandoned domain.
+    added_aliases: tuple[str, ...] = body(
+        list_of(NEW_ADDRESS, ALIASES_MAX), "Addresses to add.", (), role=ValueRole.IN_DOMAIN | ValueRole.ASSIGNED
+    )
     removed_aliases: tuple[str, ...] = body(list_of(NEW_ADDRESS, ALIASES_MAX), "Addresses to remove.", ())
     new_domain: bool = body(BOOLEAN, NEW_DOMAIN_HELP, True)
 
 
-@OPERATIONS.add("POST", "/accounts/{email}/update-check", changes=False, in_domain=False)
+@OPERATIONS.add("POST", "/accounts/{email}/update-check", changes=False)
 async def check_account_update(caller: AdministrationCaller, command: CheckAccountUpdate) -> None:
     """Tell whether changes of an account and its aliases would be refused, without making them."""
     row = await caller.find_account(command.email, personal=True, as_holder=command.make_primary)

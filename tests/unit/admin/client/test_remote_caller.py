@@ -80,6 +80,36 @@ class RefusalTests(RemoteCliTestCase):
         self.assertIn("needs direct access to the database", result.stderr)
 
 
+class DomainKeyTests(RemoteCliTestCase):
+    """Commands that check their steps first, with the key of one domain."""
+
+    update = ("accounts", "update", "--email", "ann@firm.example")
+
+    def setUp(self) -> None:
+        super().setUp()
+        for address in ("ann@firm.example", "bob@firm.example", "zoe@shop.example"):
+            self.create(address)
+        self.run_ok("accounts", "update", "--email", "zoe@shop.example", "--add-alias", "zoe@firm.example")
+        key = self.api.key("the-key-of-firm-example", domain="firm.example")
+        self.config.write_text(self.config.read_text().replace(api_case.KEY, key))
+
+    def test_several_changes_of_an_own_account_are_made(self) -> None:
+        self.run_ok(*self.update, "--add-alias", "a@firm.example", "--status", "suspended")
+        self.run_ok("credentials", "add", "--primary", "ann@firm.example", "--email", "b@firm.example")
+        self.assertIn("a@firm.example, b@firm.example", self.run_ok("accounts", "show", "--email", "ann@firm.example"))
+
+    def test_refusal_changes_nothing_and_names_no_account_of_another_domain(self) -> None:
+        for alias, reason in (
+            ("bob@firm.example", "bob@firm.example is taken"),
+            ("zoe@firm.example", "zoe@firm.example is taken"),
+            ("ann@shop.example", "in another domain"),
+        ):
+            refusal = self.admin(*self.update, "--add-alias", "a@firm.example", "--add-alias", alias).stderr
+            self.assertIn(reason, refusal)
+            self.assertNotIn("zoe@shop.example", refusal)
+        self.assertNotIn("a@firm.example", self.run_ok("accounts", "show", "--email", "ann@firm.example"))
+
+
 class RemoteOutageTests(RemoteCliTestCase):
     def test_check_repeats_a_part_while_the_object_store_of_the_server_is_away(self) -> None:
         outages = [StoreInterrupted("503 SlowDown")] * 2
