@@ -3,10 +3,12 @@
 from datetime import UTC, datetime
 
 from sora.recovery.restore import record_merge
+from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.audit_trail import AuditEvent, AuditQuery
 from sora.storage.interfaces.deliveries import Delivery, DeliveryFate, DeliveryQuery
 from sora.storage.interfaces.masters import MasterUse
-from tests.integration.recovery.installation import ANN, BOB, InstallationCase
+from sora.storage.interfaces.model import NewMailbox
+from tests.integration.recovery.installation import ANN, BOB, NOBODY, InstallationCase
 from tests.support.long import long_test
 
 CARL = "carl@later.example"
@@ -109,3 +111,22 @@ class LaterRecordTests(InstallationCase):
         await self.store.recoveries.set_hold(self.ann, None)
         await self.import_objects()
         self.assertEqual(self.sql(HOLDS), [], "the import must not undo the end of the hold")
+
+    async def test_going_back_over_deletions_and_purges_has_no_losses(self) -> None:
+        moment, accounts = await self.write_journal(), self.store.accounts
+        await self.store.mailboxes.create(self.ann, NewMailbox("Trip"))
+        await self.deliver("ticket", "Trip", is_uploaded=True)
+        await self.store.mailboxes.delete(self.ann, "Trip", NOBODY)
+        await self.deliver("advert")
+        await self.expunge("advert")
+        for subject in ("first trial", "second trial"):
+            carl = await self.create_account(CARL)
+            await self.deliver(subject, to=CARL)
+            await accounts.set_status(carl, AccountStatus.DELETED)
+            await accounts.release_addresses([CARL])
+        bob = await self.create_account(BOB)
+        await accounts.set_status(bob, AccountStatus.DELETED)
+        await accounts.purge(bob)
+        for _ in range(2):
+            self.assertEqual((await self.restore(at=moment, replace=True)).losses, [])
+            self.assertEqual(await self.store.journal.list_unmerged_sources(), [])
