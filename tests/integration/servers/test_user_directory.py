@@ -873,6 +873,17 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertEqual((report.suspended, report.problems), (1, []))
         self.assertIs((await self.accounts.read_account(ANNA)).status, AccountStatus.SUSPENDED)
 
+    async def test_unlinked_account_stays_open_when_its_entry_is_removed(self) -> None:
+        dn = self.add_person("ben")
+        self.add_person("cy")
+        await self.attach(self.make_text("create_all = true"))
+        await self.sync()
+        await self.users.links.remove_link((await self.accounts.read_account(BEN)).id)
+        await self.sync()
+        self.slapd.admin.delete_s(dn)
+        self.assertIn("still open", "".join((await self.sync()).problems))
+        self.assertIs((await self.accounts.read_account(BEN)).status, AccountStatus.ACTIVE)
+
     async def test_sync_undoes_neither_a_deletion_nor_an_unlink_during_its_listing(self) -> None:
         entries = [self.add_person(uid) for uid in ("ben", "cy")]
         await self.attach(self.make_text("create_all = true"))

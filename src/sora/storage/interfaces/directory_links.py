@@ -184,6 +184,9 @@ class DirectoryLinkStore(Protocol):
     def remove_link(self, account: AccountId) -> "Deferred[bool]":
         """Delete the link of an account and its password marker. Returns whether there was a link."""
 
+    def was_unlinked(self, account: AccountId) -> "Deferred[bool]":
+        """Return whether `remove_link` has ever made an account a local one."""
+
     def restore_links(self) -> "Deferred[None]":
         """Link the accounts that have only a password marker: their creation was interrupted, or they were restored.
 

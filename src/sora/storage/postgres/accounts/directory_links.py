@@ -51,9 +51,11 @@ _UPDATE_LINK: Final = SqlStatement(f"""
 UPDATE directory_links SET {_SET_APPLIED} WHERE account_id = %(account)s AND person_id = %(person)s RETURNING account_id
 """)
 _REMOVE: Final = SqlStatement(f"""
-WITH closed AS (DELETE FROM secrets WHERE account_id = %(account)s AND {_IS_MARKER})
-DELETE FROM directory_links WHERE account_id = %(account)s RETURNING account_id
+WITH closed AS (DELETE FROM secrets WHERE account_id = %(account)s AND {_IS_MARKER}),
+     removed AS (DELETE FROM directory_links WHERE account_id = %(account)s RETURNING account_id)
+UPDATE accounts SET was_unlinked = true WHERE id IN (SELECT account_id FROM removed) RETURNING id
 """)
+_WAS_UNLINKED: Final = SqlStatement("SELECT id FROM accounts WHERE id = %(account)s AND was_unlinked")
 _RESTORE: Final = SqlStatement(f"""
 INSERT INTO directory_links (account_id, person_id)
 SELECT account_id, split_part(substr(hash, {len(MARKER_PREFIX) + 1}), ' ', 1) FROM secrets AS s
@@ -158,6 +160,10 @@ class PostgresDirectoryLinks(SqlStore):
     @returns_deferred
     async def remove_link(self, account: AccountId) -> bool:
         return bool(await self._database.change(_REMOVE, {"account": account}))
+
+    @returns_deferred
+    async def was_unlinked(self, account: AccountId) -> bool:
+        return bool(await self._database.fetch(_WAS_UNLINKED, {"account": account}))
 
     @returns_deferred
     async def restore_links(self) -> None:
