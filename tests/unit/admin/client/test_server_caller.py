@@ -7,10 +7,12 @@ from sora import __version__
 from sora.admin.client import server_caller
 from sora.app.control.client import ControlRequestRefused, ServerNotRunning
 from sora.app.control_requests import require_same_server
+from sora.app.wiring.operation_requests import OperationRequests
 from sora.config.location import compute_digest
 from sora.config.model import Configuration
 from sora.core.process_requests import BEGIN_COMMAND, ProcessRequest
 from tests.unit.admin.cli_case import USER
+from tests.unit.admin.client import caller_cases
 from tests.unit.admin.client.caller_cases import RunningServerTestCase
 
 
@@ -25,6 +27,14 @@ class ServerChoiceTests(RunningServerTestCase):
     def test_server_records_a_command_that_needs_no_database(self) -> None:
         self.run_ok("throttle", "clear", "192.0.2.7")
         self.assertIn("[admin] forgive: network=192.0.2.7/32", self.run_ok("audit", "--action", "throttle clear"))
+
+    def test_further_records_of_a_command_are_not_repeated_for_the_next_ones(self) -> None:
+        running = OperationRequests(self.api.make_services())
+        self.patch(caller_cases, "OperationRequests", lambda _: running)
+        self.create()
+        self.run_ok("forwards", "add", "all@example.org", USER, "--new-domain")
+        self.run_ok("accounts", "set-name", USER, "--name", "Ann")
+        self.assertEqual(self.run_ok("audit").count("create list"), 1)
 
     def test_cli_runs_the_storage_check_locally_and_sends_no_request_to_the_server(self) -> None:
         self.create()
