@@ -4,7 +4,7 @@ import re
 from collections.abc import Collection
 from typing import Final
 
-from sora.core.address import ADDRESS_MAX, normalize_domain_name, parse_recipient
+from sora.core.address import ADDRESS_MAX, DOMAIN_MAX, encode_domain_part, normalize_domain_name, parse_recipient
 from sora.core.errors import AddressInvalid
 
 _IN_BRACKETS: Final = re.compile(r'(?:"[^"]*"|[^<>"])*<([^<>]*)>')
@@ -44,7 +44,10 @@ def list_matching_entries(address: str) -> list[str]:
     try:
         parsed = parse_recipient(address)
     except AddressInvalid:
-        return []
+        # A forger must not escape the entry for a domain by a malformed address in it.
+        _, at, domain = address.rpartition("@")
+        end = domain.rstrip(".")[-DOMAIN_MAX - 1 :]
+        return list_enclosing_domains(encode_domain_part(end.lower())) if at else []
     return [parsed.full_address, str(parsed), *list_enclosing_domains(parsed.domain)]
 
 

@@ -45,6 +45,8 @@ class AuthorTests(unittest.SynchronousTestCase):
             ),
             ("Subject: Grüße\r\nFrom: Zoë <zoë@example.com>".encode(), "zoë@example.com"),
             (b"From: Shop: c@example.com;", "c@example.com"),
+            (b"From: Doe, Jane <jane@example.com>", "jane@example.com"),
+            (b"From: root", "root"),
             (b"Sender: d@example.com", ""),
         ):
             self.assertEqual(find_author(make_description(header + b"\r\n\r\nHello\r\n").envelope), author)

@@ -54,6 +54,14 @@ class BlockedSenderTests(RuleCase):
         self.send(make_mail("eve@example.net"))
         self.assertEqual(self.counts()["INBOX"], 6)
 
+    def test_malformed_from_does_not_escape_the_entry_for_its_domain(self) -> None:
+        self.block("spam.example")
+        for author in ("Bank, Support <a@spam.example>", "<@Spam.example>", "a@-x.spam.example", "a@x..spam.example"):
+            self.send(make_mail(author))
+        for author in ("spam.example", "spam.example, Ltd <a@x.example>", "a@-nospam.example", "a@[192.0.2.1]"):
+            self.send(make_mail(author))
+        self.assertEqual(self.counts(), {"Junk": 4, "INBOX": 4})
+
     def test_blocked_mail_is_neither_forwarded_nor_answered_nor_discarded_by_the_user(self) -> None:
         self.block("example.net")
         self.script(f'redirect "{EVE}"; discard;')
