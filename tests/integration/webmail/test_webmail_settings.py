@@ -81,6 +81,38 @@ class SettingsTests(WebmailTests):
         self.assertEqual(list(sink.subjects), ["Auto: Meeting"])
 
     @long_test
+    async def test_forwarding_and_filters_say_that_the_domain_forbids_outside_addresses(self) -> None:
+        self.tables = TABLE + RELAY.format(port=self.enterContext(SmtpSink()).port)
+        remark, flaw = "can only send to addresses in example.org.", "so nothing is sent there."
+
+        def visit(user: WebmailUser) -> None:
+            user.sign_in()
+            user.click("Settings")
+            user.click("Filters")
+            for address in ("zoe@example.net", "Bea@Example.org"):
+                user.click("Add a rule")
+                self.fill(user, ".conditions .value", "bob")
+                self.fill(user, ".rule [type=email]", address)
+                user.click("Save")
+                user.wait(f"!document.querySelector('.conditions') && document.body.innerText.includes('{address}')")
+            self.assertNotRegex(user.browser.run("document.body.innerText"), f"{remark}|{flaw}")
+
+            self.sql("INSERT INTO mail_rules (domain, forbids_forwards) VALUES ('example.org', true)")
+            user.click("Forwarding")
+            user.wait_for_text(remark)
+            self.fill(user, "[name=targets]", "zoe@example.net")
+            user.click("Save")
+            user.wait_for_text("forbids forwards to outside addresses, such as zoe@example.net")
+            self.assertEqual(user.call("Forward/read")["targets"], [])
+            user.click("Filters")
+            user.click("Discard")
+            user.wait_for_text(f"zoe@example.net: Your organisation forbids forwards to outside addresses, {flaw}")
+            text = user.browser.run("document.body.innerText")
+            self.assertEqual((text.count(flaw), text.count(remark)), (1, 1))
+
+        await self.visit(visit)
+
+    @long_test
     async def test_webmail_converts_filter_rules_to_a_sieve_script_and_back_without_loss(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()
