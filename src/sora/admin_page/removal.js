@@ -1,6 +1,6 @@
 // Removes a message from all accounts, and undoes such removals.
 
-import { awaitReload, call } from "./calls.js";
+import { awaitReload, call, takeWarnings } from "./calls.js";
 import { field, item, itemList, rowButton } from "./controls.js";
 import { askToConfirm, changed, dialog, DialogNews, doing, mayChange, openDialog, sentence, when } from "./page.js";
 import { nameMailbox } from "./profile-cards.js";
@@ -43,7 +43,7 @@ class RemovalDialog {
     this.picked.clear();
     await awaitReload(Promise.all([this.reload(), this.onChanged()]));
     const missed = done.missed ? t("removal.missed", { number: done.missed }) : "";
-    return `${t("removal.done", { number: done.copies })} ${missed}`.trim();
+    return [t("removal.done", { number: done.copies }), missed, ...takeWarnings()].filter(Boolean).join(" ");
   }, this.news.tell);
 
   async reload() {
@@ -108,7 +108,7 @@ export async function openRemovals(onChanged) {
     const done = await call("undoRemoval", {}, { ids: [id], body: email ? { email } : {} });
     await awaitReload(Promise.all([load(), onChanged()]));
     const failures = done.failures.map((/** @type {Record<string, string>} */ one) => t("removal.unrestored", one));
-    return [t("removal.undone", { number: done.copies }), ...failures].join(" ");
+    return [t("removal.undone", { number: done.copies }), ...failures, ...takeWarnings()].join(" ");
   };
   const row = (/** @type {Removal} */ one) =>
     item(

@@ -1,6 +1,6 @@
 """Finds the present copies of traced messages in the accounts that a caller may open."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Final
 
 import attrs
@@ -38,11 +38,13 @@ class CellCopies:
     services: ApiServices
     arrivals: Sequence[Arrival]
     copies: Sequence[TracedCopy]
+    locked_accounts: Collection[str]
+    """The addresses of accounts with further copies, which the caller sees but may not change."""
 
 
-def may_change_mail(caller: AdministrationCaller, owner: StoredCopy | RemovedMail) -> bool:
-    """Tell whether the caller may remove and restore the mail of an account."""
-    return caller.may_open(owner.account, owner.address) and (caller.is_provider or not owner.is_locked)
+def is_locked_against(caller: AdministrationCaller, owner: StoredCopy | RemovedMail) -> bool:
+    """Tell whether a lock keeps the caller from removing and restoring the mail of an account."""
+    return owner.is_locked and not caller.is_provider
 
 
 async def find_copies(caller: AdministrationCaller, services: ApiServices, sought: DeliveryQuery) -> CellCopies:
@@ -55,7 +57,7 @@ async def find_copies(caller: AdministrationCaller, services: ApiServices, sough
             by_account[arrival.body, arrival.account] = arrival
             for address in (arrival.recipient, arrival.address):
                 by_recipient[arrival.body, address.lower()] = arrival
-    bodies, copies = sorted({body for body, _ in by_account}), []
+    bodies, copies, locked_accounts = sorted({body for body, _ in by_account}), [], set()
     for start in range(0, len(bodies), _BODIES_AT_ONCE):
         stored = await services.store.removals.list_copies(bodies[start : start + _BODIES_AT_ONCE])
         async for batch in iterate_slices(stored, services.pause, _PAGE_SIZE):
@@ -63,9 +65,13 @@ async def find_copies(caller: AdministrationCaller, services: ApiServices, sough
                 # Accounts share equal bodies. A copy in another account counts only if it stems from such a delivery.
                 own = by_account.get((copy.body, copy.account))
                 origin = own or by_recipient.get((copy.body, _read_recipient(copy.trace)))
-                if origin is not None and may_change_mail(caller, copy):
+                if origin is None or not caller.may_open(copy.account, copy.address):
+                    continue
+                if is_locked_against(caller, copy):
+                    locked_accounts.add(copy.address)
+                else:
                     copies.append(TracedCopy(copy, origin))
-    return CellCopies(services, arrivals, copies)
+    return CellCopies(services, arrivals, copies, locked_accounts)
 
 
 def _read_recipient(trace: bytes) -> str:

@@ -13,8 +13,9 @@ from sora.administration.caller import AdministrationCaller, ApiServices
 from sora.administration.cells import list_visible_services
 from sora.administration.operations.trace import TraceConditions, make_delivery_query
 from sora.administration.parameters import ADDRESS, page_size
-from sora.administration.traced_copies import CellCopies, TracedCopy, find_copies, may_change_mail
+from sora.administration.traced_copies import CellCopies, TracedCopy, find_copies, is_locked_against
 from sora.core import flags
+from sora.core.address import format_names
 from sora.core.errors import Impossible, SoraError
 from sora.mail.emails.sliced_work import iterate_slices
 from sora.mail.mailbox.recovery import MailRecovery
@@ -91,8 +92,11 @@ async def _find_in_cells(caller: AdministrationCaller, command: TraceConditions)
         raise missing
     cells = [caller.services] if command.recipient else await list_visible_services(caller)
     found = [await find_copies(caller, services, sought) for services in cells]
-    if any(one.body is not None and not one.is_here for cell in found for one in cell.arrivals):
+    has_absent_account = any(one.body is not None and not one.is_here for cell in found for one in cell.arrivals)
+    if has_absent_account and caller.services.cells is not None:
         caller.notices.add("copies are not found in accounts that have moved to another cell since the delivery")
+    if locked := [address for cell in found for address in cell.locked_accounts]:
+        caller.notices.add(f"accounts that the operator has locked keep their copies: {format_names(locked)}")
     return found
 
 
@@ -270,7 +274,7 @@ async def _list_removed_mail(
         (services, owner)
         for services in (await list_visible_services(caller) if only is None else [caller.services])
         for owner in await services.store.removals.list_removed_mail(command.id)
-        if only in (None, owner.account) and may_change_mail(caller, owner)
+        if only in (None, owner.account) and caller.may_open(owner.account, owner.address)
     ]
 
 
@@ -282,6 +286,9 @@ async def undo_removal(caller: AdministrationCaller, command: UndoRemoval) -> Un
         raise RequestProblem(HTTPStatus.NOT_FOUND, f"no removal with this id has copies{whose} that can be restored")
     counts, failures = [], []
     for services, owner in owners:
+        if is_locked_against(caller, owner):
+            failures.append(UnrestoredAccount(owner.address, "the operator has locked the account"))
+            continue
         count = 0
         try:
             async for part in MailRecovery(services.store).restore(owner.account, ExpungedChoice(removal=command.id)):

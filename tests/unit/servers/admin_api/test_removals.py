@@ -1,7 +1,7 @@
 """Tests of removing a message from all accounts, and of undoing that."""
 
 from typing import Any
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 
 from sora.administration.caller import EnabledFeatures
 from sora.core import flags
@@ -102,6 +102,12 @@ class RemovalTests(RemovalCase):
         self.assertIn("message_id=x@x", events[-1].detail)
         self.assertIn(f"id={removal} copies=2 accounts=2", [event.detail for event in events])
 
+    def test_purged_recipient_is_not_taken_for_one_that_has_moved_to_another_cell(self) -> None:
+        self.deliver(ANN, BOB)
+        self.call_ok("DELETE", f"/accounts/{BOB}?purge=true")
+        answer = self.call("GET", f"/messages/copies?{SOUGHT}")
+        self.assertEqual((answer.json["groups"][0]["without_copy"], answer.headers.get("sora-notice")), ([BOB], None))
+
     def test_removal_needs_a_sender_or_an_id_and_the_trace(self) -> None:
         self.refused(422, "GET", f"/messages/copies?recipient={ANN}")
         self.refused(422, "POST", f"/messages/remove?{SOUGHT}", {"copies": []})
@@ -180,10 +186,15 @@ class DomainAdministratorTests(RemovalCase):
         self.assertEqual([one["id"] for one in self.check_hidden("/removals")["removals"]], [own["id"]])
         self.refused(404, "POST", f"/removals/{foreign}/undo", **self.ann)
 
-    def test_account_that_the_provider_has_locked_keeps_its_copy(self) -> None:
-        self.deliver(BOB)
-        self.store.sql("UPDATE accounts SET status_before_lock = 'active' WHERE id = %(id)s", {"id": self.ids[BOB]})
-        self.assertEqual(self.preview(**self.ann)["groups"][0]["copies"], [])
+    def test_accounts_that_the_provider_has_locked_stay_as_they_are_and_only_her_own_are_named(self) -> None:
+        self.deliver(ANN, BOB, BOSS, LINKED)
+        for address in (BOB, BOSS, LINKED):
+            self.call_ok("PATCH", f"/accounts/{address}", {"status": "suspended"})
+        answer = self.call("GET", f"/messages/copies?{SOUGHT}", **self.ann)
+        self.assertEqual([one["email"] for one in answer.json["groups"][0]["copies"]], [ANN])
+        self.assertRegex(unquote(answer.headers["sora-notice"]), f"has locked keep their copies: {BOB}$")
+        done = self.call_ok("POST", f"/removals/{self.remove_all()}/undo", **self.ann)
+        self.assertEqual(([one["email"] for one in done["failures"]], self.count(ANN, BOB)), ([BOB], [1, 0]))
 
     def test_she_reaches_no_rules_forwards_or_details_of_others(self) -> None:
         for address in (BOB, BOSS, LINKED, ZOE):
