@@ -19,8 +19,8 @@ MODULES: Final = sorted(
 )
 """The modules of all commands. They delay imports that only some uses of a command need."""
 SLOW_MODULES: Final = ("twisted", "OpenSSL", "cryptography", "psycopg2", "asyncio", "bcrypt", "ssl", "http.client")
-MODULES_MAX: Final = 270
-"""The number of modules after the import of one command, those of Python included."""
+MODULES_MAX: Final = 145
+"""The number of modules after the import of one command, apart from those of Python, which differ by its version."""
 SCRIPT: Final = """
 import os, sys
 import sora.admin.cli, sora.admin.client.server_caller
@@ -28,7 +28,8 @@ for name in sys.argv[2:]:
     if os.fork() == 0:
         __import__("sora.admin." + name)
         slow = [one for one in sys.argv[1].split() if one in sys.modules]
-        print(name, len(sys.modules), *slow, flush=True)
+        count = sum(one.partition(".")[0] not in sys.stdlib_module_names for one in sys.modules)
+        print(name, count, *slow, flush=True)
         os._exit(0)
     os.wait()
 """
