@@ -134,7 +134,7 @@ export class AccountAccess {
     return entries.map((one) => {
       if (one.kind === "administration")
         return entryRow(one, html`<a href="#/audit/${encodeURIComponent(this.email)}">${t("section.audit")}</a>`);
-      if (!one.can_end || !one.isOn) return entryRow(one);
+      if (!one.can_end || !one.isOn || (one.kind === "password" && isSelf(this.email))) return entryRow(one);
       const [text, subject] = one.kind === "app_password" ? [t("access.revoke"), one.name] : [t("entry.end"), describeEntry(one).title];
       return entryRow(one, rowButton(text, subject, this.act(() => this.end(one))));
     });

@@ -2,6 +2,7 @@
 
 # ruff: noqa: RUF009  the calls declare attrs fields
 
+from collections.abc import Sequence
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
@@ -30,6 +31,8 @@ if TYPE_CHECKING:
 
 OPERATIONS = OperationList()
 _RECORDED_ENTRIES_MAX: Final = 50
+RUNNING_REQUESTS_TIME: Final = 2.0
+"""Seconds in which all nodes learn of a suspension, and finish the requests that the account had begun."""
 
 
 def _make_listing(
@@ -118,6 +121,8 @@ async def end_access(caller: AdministrationCaller, command: EndAccess) -> Access
         listing = _make_listing(caller, store, row, connections)
         for entry in await listing.list_entries({command.kind}.intersection(_list_visible_kinds(caller))):
             if entry.id == command.id:
+                if entry.kind is AccessKind.PASSWORD and entry.is_on:
+                    refuse_own_account(caller, row)
                 if entry.kind is not AccessKind.CONNECTION:
                     await end_entry(listing, entry)
                 return entry
@@ -146,8 +151,10 @@ class SecuredAccount:
 async def secure_account(caller: AdministrationCaller, command: OneAccount) -> SecuredAccount:
     """Suspend an account, and end each entry of its access whose `securing` is `ends`: all of that, or nothing.
 
-    No text is deleted. Scripts and the automatic reply are switched off, and waiting mail is stopped.
+    No text is deleted. Scripts and the automatic reply are switched off, and waiting mail is stopped. The answer takes
+    two seconds, because it also ends what the account's running requests still set.
     """
+    from sora import aio
     from sora.mail.access.ending import end_ways_of_thief
 
     row = await caller.find_account(command.email, personal=True)
@@ -162,16 +169,29 @@ async def secure_account(caller: AdministrationCaller, command: OneAccount) -> S
         await change_status(caller, store.accounts, row, AccountStatus.SUSPENDED)
         return await end_ways_of_thief(listing, entries)
 
-    done = await caller.services.store.change_accounts(secure, AccountChangeScope(account=row.id))
-    if select_entries(done.ended, AccessKind.SCRIPT):
+    async def end_late_ways(store: "AccountTransaction") -> "SecuredWays":
+        listing = _make_listing(caller, store, row, OpenConnections((), is_complete=False))
+        return await end_ways_of_thief(listing, await listing.list_entries(_list_visible_kinds(caller)))
+
+    scope = AccountChangeScope(account=row.id)
+    first = await caller.services.store.change_accounts(secure, scope)
+    _record_ended(caller, first.ended)
+    await aio.sleep(caller.services.clock, RUNNING_REQUESTS_TIME)
+    late = await caller.services.store.change_accounts(end_late_ways, scope)
+    _record_ended(caller, late.ended)
+    ended = tuple({(one.kind, one.id): one for one in (*first.ended, *late.ended)}.values())
+    if select_entries(ended, AccessKind.SCRIPT):
         caller.notices.add("all scripts are off, also the owner's own filters and blocked senders")
-    if any("being_sent" in entry.traits for entry in done.ended):
+    if any("being_sent" in entry.traits for entry in ended):
         caller.notices.add("mail that was just being handed to the relay may have left")
-    if detail := "; ".join(entry.describe() for entry in done.ended[:_RECORDED_ENTRIES_MAX]):
+    return SecuredAccount(row.address, ended, late.to_review, first.stopped_mail + late.stopped_mail)
+
+
+def _record_ended(caller: AdministrationCaller, entries: Sequence[AccessEntry]) -> None:
+    if detail := "; ".join(entry.describe() for entry in entries[:_RECORDED_ENTRIES_MAX]):
         caller.further_records.append(
             lambda call: attrs.evolve(call, action="end access", detail=detail, operations=[])
         )
-    return SecuredAccount(row.address, done.ended, done.to_review, done.stopped_mail)
 
 
 @attrs.frozen

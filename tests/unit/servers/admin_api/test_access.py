@@ -2,6 +2,7 @@
 
 from urllib.parse import unquote
 
+from sora.administration.operations.access import RUNNING_REQUESTS_TIME
 from sora.core.access_kinds import SERVER_KINDS, AccessKind
 from sora.storage.interfaces.account_parts import AccountPart
 from sora.storage.interfaces.identities import IdentitySettings
@@ -123,6 +124,26 @@ class EndingTests(AccessCase):
         [record] = self.call_ok("GET", "/audit?action=end%20access")["events"]
         self.assertIn(f"Reply-To or Bcc {BOB} ({THIEF})", record["detail"])
         self.assertNotIn("bank", record["detail"])
+
+    def test_securing_also_ends_what_a_running_request_sets_after_the_suspension(self) -> None:
+        def finish_requests() -> None:
+            self.assertEqual(self.successResultOf(self.store.accounts.read_account(BOB)).status.value, "suspended")
+            self.successResultOf(self.store.scripts.activate(self.bob, "main"))
+            self.queue(OutgoingReason.SUBMISSION)
+
+        self.clock.callLater(RUNNING_REQUESTS_TIME / 2, finish_requests)
+        done = self.call_ok("POST", f"/accounts/{BOB}/secure")
+        self.assertEqual({kind for kind, _ in self.list_all()}, {"second_factor", "share", "sender"})
+        scripts = [one["id"] for one in done["ended"] if one["kind"] == "script"]
+        self.assertEqual((scripts.count("main"), done["stopped_mail"]), (1, 2))
+
+    def test_administrator_cannot_end_the_password_with_which_she_signs_in(self) -> None:
+        for address in (BOB, BOSS):
+            self.call_ok("PUT", f"/administrators/{address}", {"everything": True})
+        [password] = self.list_entries("password")
+        path, entry = f"/accounts/{BOB}/access/end", {"kind": "password", "id": password["id"]}
+        self.refused(409, "POST", path, entry, **self.sign_as(BOB))
+        self.call_ok("POST", path, entry, **self.sign_as(BOSS))
 
     def test_stopped_mail_neither_expires_nor_leaves_with_all_failed_mail(self) -> None:
         self.call_ok("POST", f"/accounts/{BOB}/secure")
