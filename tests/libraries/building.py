@@ -14,7 +14,10 @@ FOLDER: Final = CHECKOUT / "build/libraries"
 _GENERATOR: Final = "org.openapitools:openapi-generator-cli:7.27.0"
 _MAVEN: Final = "mvn --quiet --batch-mode"
 _DEPENDENCY_PLUGIN: Final = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1"
-_TSC: Final = "node_modules/.bin/tsc --strict --skipLibCheck --target es2022 --module nodenext --rootDir . --outDir out"
+_TSC: Final = (
+    "node_modules/.bin/tsc --strict --skipLibCheck --types node --target es2022 --module nodenext"
+    " --rootDir . --outDir out"
+)
 
 
 def copy_programs() -> None:
