@@ -36,6 +36,12 @@ class RemovalDialog {
     this.onChanged = onChanged;
   }
 
+  /** The news stand below the groups, which may be long. @param {string} text @param {boolean} isWrong */
+  tell = (text, isWrong) => {
+    this.news.tell(text, isWrong);
+    if (text) requestAnimationFrame(() => document.getElementById("removal-news")?.scrollIntoView({ block: "center" }));
+  };
+
   remove = doing(async () => {
     const copies = [...this.picked].flatMap((group) => group.copies.map((copy) => copy.id));
     if (!(await askToConfirm(t("removal.ask", { number: copies.length }), t("remove"), t("removal.about")))) return "";
@@ -44,7 +50,7 @@ class RemovalDialog {
     await awaitReload(Promise.all([this.reload(), this.onChanged()]));
     const missed = done.missed ? t("removal.missed", { number: done.missed }) : "";
     return [t("removal.done", { number: done.copies }), missed, ...takeWarnings()].filter(Boolean).join(" ");
-  }, this.news.tell);
+  }, this.tell);
 
   async reload() {
     this.preview = await call("messageCopies", this.sought);

@@ -11,6 +11,7 @@ import attrs
 import click
 
 from sora.admin.audit_rules import RECORDED_TEXT, reads_only
+from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.commands.trace import add_condition_options
 from sora.admin.invocation import REFUSED, Invocation, exit_refused, pass_invocation
 from sora.admin.parameters import address_callback
@@ -29,6 +30,7 @@ from sora.admin.terminal import (
 )
 from sora.administration.operations.removals import (
     CopyGroup,
+    FinishedRemoval,
     MessageCopies,
     MessageCopy,
     list_removals,
@@ -108,7 +110,13 @@ def remove(invocation: Invocation, /, *, ids: Sequence[str], yes: bool, as_json:
     """
     if not (sought["queue_id"] or sought["message_id"] or sought["sender"]):
         raise click.UsageError("give at least one of --sender, --message-id and --queue-id")
-    preview = invocation.call(preview_removal, **sought)
+    invocation.run_with_api(lambda api: _preview_and_remove(api, sought, ids, yes=yes, as_json=as_json))
+
+
+async def _preview_and_remove(
+    api: OperationCaller, sought: Mapping[str, Any], ids: Sequence[str], *, yes: bool, as_json: bool
+) -> None:
+    preview = await api(preview_removal, **sought)
     groups = _pick_groups(preview, sought, ids) if ids else _name_groups(preview, sought)
     if not as_json:
         _print_groups(groups)
@@ -119,13 +127,12 @@ def remove(invocation: Invocation, /, *, ids: Sequence[str], yes: bool, as_json:
         exit_refused("no copy was found")
     if ids:
         confirm(f"Remove {_count_copies(len(copies))}?", yes=yes)
-        _remove_copies(invocation, sought, copies, as_json=as_json)
+        _print_removal(await api(remove_messages, **sought, copies=copies), as_json=as_json)
     else:
         print_note("nothing was removed: repeat the command with --group ID for each group that shall go")
 
 
-def _remove_copies(invocation: Invocation, sought: Mapping[str, Any], copies: Sequence[str], *, as_json: bool) -> None:
-    done = invocation.call(remove_messages, **sought, copies=copies)
+def _print_removal(done: FinishedRemoval, *, as_json: bool) -> None:
     if as_json:
         print_json(done)
     else:

@@ -5,7 +5,9 @@ import shlex
 
 from click.testing import Result
 
+from sora.mail.delivery.delivery_journal import DeliveryJournal
 from tests.unit.admin.cli_case import CONFIG, CliTestCase
+from tests.unit.servers.admin_api import api_case
 
 ANN, TEAM = "ann@example.org", "support@example.org"
 
@@ -21,6 +23,24 @@ class DutyCommandTests(CliTestCase):
         result = self.admin(*shlex.split(words), "-c", str(self.config))
         self.assertEqual(result.exit_code, exit_code, result.output)
         return result
+
+    def deliver_traced_message(self) -> None:
+        api = api_case.ApiTestCase()
+        api.serve_store(self.storage.store)
+        api.services.deliverer._journal = DeliveryJournal(self.storage.store.deliveries, self.clock)
+        message = "From: eve@x.example\r\nSubject: Pay\r\n\r\nnow\r\n"
+        api.call_ok("POST", "/mail/deliver", {"recipients": [ANN], "from": "eve@x.example", "message": message})
+        self.clock.advance(1)
+
+    def test_removal_without_a_running_server_starts_one_reactor_and_leaves_one_record(self) -> None:
+        self.deliver_traced_message()
+        [group] = json.loads(self.run_words("messages remove --sender x.example --json").stdout)["groups"]
+        removal = f"messages remove --sender x.example --group {group['id']}"
+        self.assertIn("Aborted", self.run_words(removal, 1).stderr)
+        self.assertIn("removed 1 copy", self.run_words(f"{removal} --yes").stdout)
+        self.assertEqual(self.reactor_runs, 1)
+        events = map(json.loads, self.run_words("audit --json").stdout.splitlines())
+        self.assertEqual([one["status"] for one in events if group["id"] in one["detail"]], [200, 422])
 
     def test_sender_is_blocked_listed_and_unblocked(self) -> None:
         self.assertIn(
