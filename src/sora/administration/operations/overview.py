@@ -11,6 +11,8 @@ from sora.administration.cells import list_domain_services
 from sora.administration.operations.accounts import Account, ListAccounts, make_account_answer
 from sora.administration.parameters import DOMAIN
 from sora.core.csv_rows import BYTE_ORDER_MARK, format_csv_rows
+from sora.core.errors import ConfigurationInvalid
+from sora.core.ids import AccountId
 from sora.core.senders import is_inside
 from sora.mail.delivery.forwards import list_outside_targets
 from sora.rest.json_values import make_answer
@@ -20,6 +22,8 @@ from sora.storage.interfaces.accounts import AccountRow
 
 OPERATIONS = OperationList()
 
+_UNKNOWN_RECIPIENT: Final = "unknown"
+"""It is in no domain, as an address in a variable."""
 _CSV_PAGE_SIZE: Final = 250
 CSV_HEADINGS: Final = (
     *("email", "name", "state", "messages", "storage", "quota"),
@@ -72,13 +76,24 @@ def _make_details(facts: AccountFacts, script_recipients: Sequence[str]) -> Acco
     return make_answer(AccountDetails, facts, not_since=not_since, mail_leaves_by=tuple(filter(ways.get, ways)))
 
 
+async def _list_script_recipients(
+    caller: AdministrationCaller, services: ApiServices, accounts: Sequence[AccountId]
+) -> dict[AccountId, list[str]]:
+    try:
+        inspector = caller.services.scripts.inspector
+    except ConfigurationInvalid:
+        caller.notices.add("a script of the server is invalid, so every redirect and notify counts as leading outside")
+        return {account: [_UNKNOWN_RECIPIENT] for account in accounts}
+    return await inspector.list_recipients(services.store, accounts)
+
+
 async def _describe_accounts(
     caller: AdministrationCaller, services: ApiServices, rows: Sequence[AccountRow]
 ) -> list[AccountOverview]:
     ids, store = [row.id for row in rows], services.store
     labels, facts = await store.accounts.read_labels(ids), await store.access.read_facts(ids)
     redirecting = [id for id, one in facts.items() if one.may_redirect]
-    recipients = await caller.services.scripts.inspector.list_recipients(store, redirecting) if redirecting else {}
+    recipients = await _list_script_recipients(caller, services, redirecting) if redirecting else {}
     return [
         AccountOverview(
             make_account_answer(caller, row),

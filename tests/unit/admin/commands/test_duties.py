@@ -65,6 +65,15 @@ class DutyCommandTests(CliTestCase):
             self.run_words("accounts list --csv").stdout, rf"mail_leaves\s+{ANN},,active,0,0,none,,\S+,no,,no"
         )
 
+    def test_accounts_are_listed_although_a_script_of_the_server_is_missing(self) -> None:
+        script = self.folder / "main.sieve"
+        script.write_text('redirect "out@example.net";')
+        self.run_words(f"sieve put --email {ANN} --activate {script}")
+        self.config.write_text(f'{self.config.read_text()}[sieve]\nbefore = ["{self.folder}/missing.sieve"]\n')
+        result = self.run_words("accounts list")
+        self.assertIn("mail leaves by script", result.stdout)
+        self.assertIn("a script of the server is invalid", result.stderr)
+
     def test_new_reply_takes_over_nothing_of_an_earlier_absence(self) -> None:
         reply = f"accounts auto-reply {ANN}"
         self.assertIn(
