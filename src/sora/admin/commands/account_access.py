@@ -8,6 +8,7 @@ from typing import Final
 import click
 
 from sora.admin.audit_rules import RECORDED_TEXT, reads_only
+from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import add_account_argument
 from sora.admin.terminal import (
@@ -22,7 +23,7 @@ from sora.admin.terminal import (
     print_text,
     yes_option,
 )
-from sora.administration.operations.access import end_access, list_access, secure_account
+from sora.administration.operations.access import AccountAccess, SecuredAccount, end_access, list_access, secure_account
 from sora.core.access_kinds import AccessDirection, AccessKind, SecuringEffect
 from sora.core.address import format_names
 from sora.mail.access.entries import AccessEntry, select_entries
@@ -113,19 +114,29 @@ def secure(invocation: Invocation, *, account: str, yes: bool, dry_run: bool, as
     Its passwords, its forward, Reply-To and Bcc end. Its scripts and its automatic reply are switched off, and its
     waiting mail is stopped. At a terminal, the command first shows all this, and asks.
     """
-    if dry_run or (not yes and sys.stdin.isatty()):
-        before = invocation.call(list_access, email=account)
-        if as_json and dry_run:
-            print_json(before)
-            return
-        if not as_json:
-            print_text(f"{before.email} will be suspended")
-            print_entries("this will end", [one for one in before.entries if one.is_ended_by_securing])
-            print_entries(_REVIEW_HEADING, [one for one in before.entries if one.securing is SecuringEffect.REVIEW])
-        if dry_run:
-            return
-        confirm_at_terminal(f"Secure {before.email}?", yes=yes)
-    done = invocation.call(secure_account, email=account)
+
+    async def work(api: OperationCaller) -> None:
+        if dry_run or (not yes and sys.stdin.isatty()):
+            before = await api(list_access, email=account)
+            if not as_json:
+                _print_plan(before)
+            elif dry_run:
+                print_json(before)
+            if dry_run:
+                return
+            confirm_at_terminal(f"Secure {before.email}?", yes=yes)
+        _print_result(await api(secure_account, email=account), as_json=as_json)
+
+    invocation.run_with_api(work)
+
+
+def _print_plan(before: AccountAccess) -> None:
+    print_text(f"{before.email} will be suspended")
+    print_entries("this will end", [one for one in before.entries if one.is_ended_by_securing])
+    print_entries(_REVIEW_HEADING, [one for one in before.entries if one.securing is SecuringEffect.REVIEW])
+
+
+def _print_result(done: SecuredAccount, *, as_json: bool) -> None:
     if as_json:
         print_json(done)
         return
