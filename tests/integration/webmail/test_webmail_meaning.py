@@ -242,6 +242,33 @@ class MeaningTests(FolderTests):
 
         await self.visit(visit)
 
+    async def test_keys_keep_to_the_open_conversation_after_a_right_click_or_a_tick_on_another_row(self) -> None:
+        def find_place(user: WebmailUser, control: str) -> dict[str, float]:
+            box = user.browser.run(
+                f"document.querySelector('.row:last-child {control}').getBoundingClientRect().toJSON()"
+            )
+            return {"x": box["x"] + box["width"] / 2, "y": box["y"] + box["height"] / 2}
+
+        def visit(user: WebmailUser) -> None:
+            self.append("INBOX", *map(make_message, "DCBA"))
+            user.sign_in()
+            user.open_message("A")
+            for kind in ("mousePressed", "mouseReleased"):
+                place = find_place(user, "a")
+                user.browser.ask("Input.dispatchMouseEvent", type=kind, button="right", clickCount=1, **place)
+            user.browser.press("#")
+            user.wait_for_subjects(*"BCD")
+            user.open_message("B")
+            for ticked in (1, 0):
+                user.browser.click(**find_place(user, "input"))
+                user.wait(f"document.querySelectorAll('.row input:checked').length === {ticked}")
+            # The user comes back from another window.
+            user.browser.run("document.activeElement.dispatchEvent(new FocusEvent('focusin', { bubbles: true }))")
+            user.browser.press("#")
+            user.wait_for_subjects(*"CD")
+
+        await self.visit(visit)
+
     async def test_mail_and_searches_stay_in_their_account(self) -> None:
         def move(user: WebmailUser, text: str) -> None:
             user.browser.press("v")
@@ -269,6 +296,14 @@ class MeaningTests(FolderTests):
             user.wait_for_subjects("Order")
             self.type_into(user, "#search", "in:anywhere order")
             user.wait_for_subjects("Private order")
+            self.open_folder(user, "Sales")
+            self.search(user, "order")
+            user.wait_for_subjects("Order")
+            self.search(user, " in:anywhere")
+            user.wait_for_subjects("Private order")
+            self.open_folder(user, "Sales")
+            self.search(user, "in")
+            self.assertEqual(user.browser.run("document.querySelector('#search').value"), "in")
 
         await self.create_team()
         await self.visit(visit)

@@ -21,9 +21,22 @@ document.addEventListener("focusin", (event) => {
   noteFocusedRow(element);
 });
 
+const ROW_CONTROL = ".row > :is(a, input)";
+/** The control of a row that the mouse has pressed beside an open conversation, until the focus goes elsewhere. */
+let pressed = null;
+
+// The mouse also focuses a row that it ticks, drags or asks for a menu. Nothing shows that, so keys keep to the open one.
+document.addEventListener("pointerdown", (event) => {
+  pressed = state.route.thread ? /** @type {Element} */ (event.target).closest(ROW_CONTROL) : null;
+  if (pressed) state.focusedThread = "";
+});
+
 /** Let keys act on a row that gets the focus, until the focus goes to another control of the page. */
 function noteFocusedRow(element) {
-  if (element.matches(".row > :is(a, input)")) {
+  // It gets the focus again whenever the window does.
+  if (element === pressed) return;
+  pressed = null;
+  if (element.matches(ROW_CONTROL)) {
     state.focusedThread = state.emails.get(element.parentElement.dataset.id)?.threadId ?? "";
   } else if (!element.matches(".rows, dialog, dialog *, .early-keys *")) state.focusedThread = "";
 }

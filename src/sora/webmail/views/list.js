@@ -104,8 +104,6 @@ function noteFocus(event) {
 /** Select a row by a click; with the Shift key, all rows up to it. */
 function select(event, email, position) {
   if (event.currentTarget.matches("a")) event.preventDefault();
-  // After ticking with the mouse and unticking, keys still mean the open conversation.
-  if (event.detail && state.route.thread) state.focusedThread = "";
   if (event.shiftKey) selectUpTo(email.id, position);
   else toggleSelected(email.id);
 }

@@ -38,18 +38,29 @@ function findScope(query) {
   return mainConditions(readSearch(query)).inMailbox ?? "";
 }
 
+/** A search covers one account. Let the field show that it stays in a shared mailbox, unless the user names another place. */
+function showScope(mailbox) {
+  const prefix = `${writeSearch({ ...parseSearch(""), in: mailboxPath(mailbox) })} `;
+  const words = typed.startsWith(prefix) ? typed.slice(prefix.length) : typed;
+  const namesPlace = /(^|\s)in:/i.test(words.replace(/"[^"]*"/g, ""));
+  typed = namesPlace ? words : prefix + words;
+  // The next key must find that in the field.
+  changed();
+  drawNow();
+}
+
 /** Search what stands in the field; without anything the mailbox comes back. */
 function search() {
   clearTimeout(timer);
   if (state.route.page === "mail") scope = openMailbox()?.id ?? "";
   const mailbox = state.mailboxes.get(scope);
-  // A search covers one account. The field shows that it stays in a shared folder.
-  const namesPlace = /(^|\s)in:/i.test(typed.replace(/"[^"]*"/g, ""));
-  if (mailbox && isOfOthers(mailbox) && typed.trim() && !namesPlace) {
-    typed = `${writeSearch({ ...parseSearch(""), in: mailboxPath(mailbox) })} ${typed}`;
-    // The next key must find that in the field.
-    changed();
-    drawNow();
+  if (mailbox && isOfOthers(mailbox) && typed.trim()) {
+    // The user is erasing `in:`, or beginning to type it.
+    if (/^in?$/i.test(typed)) {
+      timer = 0;
+      return;
+    }
+    showScope(mailbox);
   }
   const query = typed.trim();
   const isSearching = state.route.page === "search";
