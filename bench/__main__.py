@@ -48,7 +48,7 @@ _RATIO_DIFFERENCE_MAX = 0.10
 """The share by which the ratios of complete runs may differ."""
 _OPEN_FILES = 20_000
 _SYNC_MS_MAX = 1_000
-_COUNTING_OPTIONS = ("instructions", "only", "settings", "checkout", "json")
+_COUNTING_OPTIONS = ("instructions", "blocked_senders", "only", "settings", "checkout", "json")
 
 
 def _parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
