@@ -41,7 +41,7 @@ from sora.core.errors import (
 from sora.core.events import OUTGOING_QUEUE
 from sora.jobs.waiting_reports import WaitingMailReporter
 from sora.jobs.worker import BackgroundWorker, compute_backoff
-from sora.mail.delivery.delivery_journal import DeliveryJournal
+from sora.mail.delivery.delivery_tracer import DeliveryTracer
 from sora.mail.delivery.local_reports import ReportRouter
 from sora.mail.filtering.automatic_messages import (
     DeliveryFailure,
@@ -124,7 +124,7 @@ class OutgoingMailSender(BackgroundWorker):
         send_member_copy: Callable[[MemberCopy, bytes], Awaitable[None]] | None = None,
         prepare: Callable[[], Awaitable[None]] | None = None,
         feed: ChangeFeed | None = None,
-        journal: DeliveryJournal | None = None,
+        tracer: DeliveryTracer | None = None,
         now: Callable[[], datetime] = lambda: datetime.now(UTC),
     ) -> None:
         """`carrier` sends mail to the relay, `spam_trainer` sends messages to a spam filter; None if not configured.
@@ -145,7 +145,7 @@ class OutgoingMailSender(BackgroundWorker):
         self._bodies = bodies
         self._hostname = hostname
         self._feed = feed
-        self._journal = journal
+        self._tracer = tracer
         self._settings = settings
         self._retry_backoff = settings.retry_backoff or (60.0,)
         self._now = now
@@ -420,8 +420,8 @@ class OutgoingMailSender(BackgroundWorker):
         return mail.reason is OutgoingReason.SUBMISSION and isinstance(error, LimitReached)
 
     async def _handle_accepted(self, mail: OutgoingMessage, content: bytes, taken: CarrierAccepted) -> None:
-        if self._journal is not None:
-            self._journal.record_outgoing(mail, content, DeliveryFate.SENT, taken.host, taken.text)
+        if self._tracer is not None:
+            self._tracer.record_outgoing(mail, content, DeliveryFate.SENT, taken.host, taken.text)
         metrics.RELAY_SENT.inc()
         storage_metrics.RELAY_AGE.labels(mail.reason.value).observe(
             self._now().timestamp() - mail.created_at.timestamp()
@@ -560,8 +560,8 @@ class OutgoingMailSender(BackgroundWorker):
     async def _give_up(
         self, mail: OutgoingMessage, content: bytes, trouble: DeliveryFailure, *, is_silent: bool = False
     ) -> None:
-        if self._journal is not None:
-            self._journal.record_outgoing(mail, content, DeliveryFate.REFUSED, trouble.host, trouble.text)
+        if self._tracer is not None:
+            self._tracer.record_outgoing(mail, content, DeliveryFate.REFUSED, trouble.host, trouble.text)
         report = (
             write_report(mail, content, trouble, host=self._hostname, now=self._now())
             if is_failure_report_wanted(mail) and not is_silent

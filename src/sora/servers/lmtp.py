@@ -17,7 +17,7 @@ from sora.auth.networks import Network
 from sora.core import limits
 from sora.core.errors import SoraError, StorageFull
 from sora.core.origin import ForwardedOrigin
-from sora.mail.delivery.admission_journal import AdmissionJournal
+from sora.mail.delivery.admission_tracer import AdmissionTracer
 from sora.mail.delivery.deliver import Deliverer, count_delivery_outcome
 from sora.mail.filing_decision import DeliveryEnvelope, DeliveryOutcome, DeliveryTarget, HandledWithoutFiling
 from sora.net.client_connection import ClientConnectionFactory
@@ -59,7 +59,7 @@ class LmtpServices:
     memory: MessageMemory = attrs.field(factory=MessageMemory)
     max_message_size: int = limits.MESSAGE_MAX
     recipients_max: int = limits.LMTP_RECIPIENTS_MAX
-    journal: AdmissionJournal | None = None
+    tracer: AdmissionTracer | None = None
 
 
 class LmtpProtocol(LmtpConnectionBase[DeliveryTarget]):
@@ -176,8 +176,8 @@ class LmtpProtocol(LmtpConnectionBase[DeliveryTarget]):
                 self.send(self._core.refuse_recipient(target))
                 REFUSALS.record_outcomes((target,))
                 self.record_command("RCPT", since, classify_failure(target))
-                if (journal := self._services.journal) is not None and not target.temporary:
-                    journal.record_refusal(sender, step.address, target, peer=self.peer, protocol="LMTP", holder=None)
+                if (tracer := self._services.tracer) is not None and not target.temporary:
+                    tracer.record_refusal(sender, step.address, target, peer=self.peer, protocol="LMTP", holder=None)
 
     async def _deliver_message(self, step: DeliverMessage[DeliveryTarget]) -> None:
         origin = self.origin or ForwardedOrigin()

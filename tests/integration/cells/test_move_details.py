@@ -10,7 +10,7 @@ from sora.admin.move import mover
 from sora.app.cells.cell_lookups import AllCellsLookup, CellQueries
 from sora.core.errors import LimitReached, NoSuchAccount, NotPermitted
 from sora.core.events import PushSubscribed
-from sora.mail.delivery.admission_journal import AdmissionJournal
+from sora.mail.delivery.admission_tracer import AdmissionTracer
 from sora.mail.outgoing_gate import OutgoingGate
 from sora.mail.passed_on import RoutedRecipient
 from sora.mime.originators import read_originators
@@ -98,9 +98,9 @@ class MoveDetailTests(MoveTestCase):
 
     async def test_refusal_is_recorded_in_the_cell_of_its_address_by_a_node_of_another_cell(self) -> None:
         lookups = AllCellsLookup(CellQueries(self.cells.stores, "two", self.two, aio.get_reactor()))
-        journal = AdmissionJournal(lookups.add_deliveries, Clock(), refusals_max=10)
-        journal.record_refusal("", f"x{ADDRESS}", NoSuchAccount("no"), peer="", protocol="", holder=None)
-        await journal.stop()
+        tracer = AdmissionTracer(lookups.add_deliveries, Clock(), refusals_max=10)
+        tracer.record_refusal("", f"x{ADDRESS}", NoSuchAccount("no"), peer="", protocol="", holder=None)
+        await tracer.stop()
         found = [await cell.deliveries.list_deliveries(DeliveryQuery(), limit=9) for cell in (self.one, self.two)]
         self.assertEqual([len(rows) for rows in found], [1, 0])
 

@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from sora.config.outgoing import RelayQueueSection
 from sora.core.errors import SoraError
 from sora.jobs.outgoing_mail import OutgoingMailSender
-from sora.mail.delivery.delivery_journal import DeliveryJournal
+from sora.mail.delivery.delivery_tracer import DeliveryTracer
 from sora.mail.delivery.local_reports import ReportRouter
 from sora.mail.outgoing_gate import OutgoingGate
 from sora.storage.interfaces.carrier import CarrierAccepted, OutgoingLetter
@@ -52,7 +52,7 @@ class RelayTestCase(SynchronousTestCase):
         self.store = BlockingStore(self.clock)
         self.account = self.successResultOf(self.store.accounts.create("a@example.org", "", [NewMailbox("INBOX")]))
         self.carrier = FakeCarrier()
-        self.journal = DeliveryJournal(self.store.deliveries, Clock())
+        self.tracer = DeliveryTracer(self.store.deliveries, Clock())
         self.stored: list[tuple[MemberCopy, bytes]] = []
         self.member_errors: list[SoraError] = []
         """What the next attempts for copies for members raise."""
@@ -90,7 +90,7 @@ class RelayTestCase(SynchronousTestCase):
             clock=self.clock,
             hostname="mx.example.org",
             feed=self.store.feed,
-            journal=self.journal,
+            tracer=self.tracer,
             send_member_copy=self.send_member_copy,
             now=lambda: datetime.fromtimestamp(self.clock.seconds(), UTC),
             settings=RelayQueueSection(

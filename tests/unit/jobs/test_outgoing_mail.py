@@ -49,7 +49,7 @@ class RelayTests(RelayTestCase):
             self.add(
                 head=b"From: A <a@example.org>\r\nMessage-ID: <1@x>\r\n\r\n", dsn_options=DsnOptions(notify="NEVER")
             )
-        self.successResultOf(Deferred.fromCoroutine(self.journal.stop()))
+        self.successResultOf(Deferred.fromCoroutine(self.tracer.stop()))
         rows = self.successResultOf(self.store.deliveries.list_deliveries(DeliveryQuery(message_id="1@x"), limit=9))
         refused, sent = (row.delivery for row in rows)
         self.assertEqual((sent.fate, sent.peer, sent.queue_id), (DeliveryFate.SENT, "relay", "4Vf"))

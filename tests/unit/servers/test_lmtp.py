@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from sora.core.errors import NoSuchAccount, OverQuota, SoraError
 from sora.core.ids import AccountId, MailboxId, ModSeq, Uid
-from sora.mail.delivery.admission_journal import AdmissionJournal
+from sora.mail.delivery.admission_tracer import AdmissionTracer
 from sora.mail.filing_decision import DeliveryEnvelope, DeliveryOutcome, DeliveryTarget
 from sora.net.connection_limits import ConnectionLimits
 from sora.net.timer_wheel import TimerWheel
@@ -147,8 +147,8 @@ class AdmissionTests(LmtpCase):
 class TransactionTests(LmtpCase):
     def test_unknown_recipient_is_recorded_in_the_trace_with_its_sender(self) -> None:
         records: list[Delivery] = []
-        journal = AdmissionJournal(lambda some: succeed(records.extend(some)), self.clock, refusals_max=100)
-        connection = self.connect(factory=LmtpFactory(attrs.evolve(self.services, journal=journal)))
+        tracer = AdmissionTracer(lambda some: succeed(records.extend(some)), self.clock, refusals_max=100)
+        connection = self.connect(factory=LmtpFactory(attrs.evolve(self.services, tracer=tracer)))
         self.talk(connection, BEGIN + b"RCPT TO:<a@b.c>\r\nRCPT TO:<no+x@B.c>\r\n")
         self.clock.advance(1)
         self.assertEqual([(one.sender, one.address) for one in records], [("s@example.net", "no@b.c")])

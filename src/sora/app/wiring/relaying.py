@@ -56,7 +56,7 @@ def make_relay_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
         hostname=services.hostname,
         settings=configuration.relay_queue,
         feed=store.feed,
-        journal=services.journal,
+        tracer=services.tracer,
         spam_trainer=_make_spam_trainer(training, reactor) if training.enabled else None,
         send_member_copy=courier.send_copy,
         prepare=partial(store.outbox.set_training, training.enabled),

@@ -329,7 +329,7 @@ class MailListeners(ProxyListeners):
         return LmtpServices(
             deliverer=self.services.make_deliverer(name, duplicate_window=server.duplicate_window),
             hostname=name,
-            journal=self.services.admission_journal,
+            tracer=self.services.admission_tracer,
             connection_limits=self._make_connection_limits(
                 server,
                 idle_timeout=IDLE_TIMEOUT,
@@ -388,13 +388,13 @@ class MailListeners(ProxyListeners):
                 has_cells=self.configuration.cells is not None,
             ),
             defer_when_unavailable=server.unavailable_action == "defer",
-            journal=self.services.admission_journal,
+            tracer=self.services.admission_tracer,
         )
 
     def _make_milter_services(self, server: ServerSection) -> MilterServices:
         gate = self.services.make_outgoing_gate(for_all_cells=True)
         max_recipients = self.configuration.submission.max_recipients
-        return MilterServices(self._make_mta_limits(server), gate, max_recipients, self.services.admission_journal)
+        return MilterServices(self._make_mta_limits(server), gate, max_recipients, self.services.admission_tracer)
 
     def _make_socketmap_services(self, server: ServerSection) -> SocketmapServices:
         lookup = self.services.address_lookup

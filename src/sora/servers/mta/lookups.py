@@ -12,7 +12,7 @@ from sora.aio import gather, start
 from sora.core import limits
 from sora.core.errors import NoSuchAccount, SoraError
 from sora.mail.address_directory import AddressDirectory
-from sora.mail.delivery.admission_journal import AdmissionJournal
+from sora.mail.delivery.admission_tracer import AdmissionTracer
 from sora.mail.delivery.recipient_admission import RecipientAdmission
 from sora.net.client_connection import ClientConnection, ClientConnectionFactory
 from sora.net.connection_limits import CloseReason, ConnectionLimits
@@ -136,7 +136,7 @@ class PolicyServices:
     admission: RecipientAdmission
     defer_when_unavailable: bool = True
     """Whether Postfix must defer mail while the database is unavailable; otherwise it accepts, and LMTP decides."""
-    journal: AdmissionJournal | None = None
+    tracer: AdmissionTracer | None = None
 
 
 class PolicyProtocol(QuestionProtocol[PolicyEvent]):
@@ -179,8 +179,8 @@ class PolicyProtocol(QuestionProtocol[PolicyEvent]):
         return _NO_OBJECTION
 
     async def _record_refusal(self, question: PolicyRequest, error: SoraError) -> None:
-        journal, holder = self._services.journal, None
-        if journal is None:
+        tracer, holder = self._services.tracer, None
+        if tracer is None:
             return
         if not isinstance(error, NoSuchAccount):
             holder = await self._services.admission.find_holder(question.recipient)
@@ -189,7 +189,7 @@ class PolicyProtocol(QuestionProtocol[PolicyEvent]):
         sender, peer, protocol = (
             question.attributes.get(name, "") for name in ("sender", "client_address", "protocol_name")
         )
-        journal.record_refusal(sender, question.recipient, error, peer=peer, protocol=protocol, holder=holder)
+        tracer.record_refusal(sender, question.recipient, error, peer=peer, protocol=protocol, holder=holder)
 
 
 class PolicyFactory(ClientConnectionFactory[PolicyProtocol]):

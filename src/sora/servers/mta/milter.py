@@ -7,7 +7,7 @@ import attrs
 
 from sora.core import limits
 from sora.core.errors import CommitUnknown, LimitReached, SoraError
-from sora.mail.delivery.admission_journal import AdmissionJournal, SubmittedMessage
+from sora.mail.delivery.admission_tracer import AdmissionTracer, SubmittedMessage
 from sora.mail.outgoing_gate import SIGNING_FIELD, OutgoingGate
 from sora.mail.passed_on import RoutedRecipient
 from sora.mime.originators import Originators, OriginatorsInvalid, is_originator_field, parse_originator_fields
@@ -69,7 +69,7 @@ class MilterServices:
     gate: OutgoingGate
     max_recipients: int
     """Recipients of one message of a user."""
-    journal: AdmissionJournal | None = None
+    tracer: AdmissionTracer | None = None
 
 
 @attrs.define
@@ -244,7 +244,7 @@ class MilterProtocol(QuestionProtocol[Event]):
     def _record_submission(
         self, message: _ShownMessage, user: RecipientRow, author: str, error: SoraError | None
     ) -> None:
-        if self._services.journal is not None:
+        if self._services.tracer is not None:
             submitted = SubmittedMessage(
                 user=user,
                 sender=message.sender.address,
@@ -253,7 +253,7 @@ class MilterProtocol(QuestionProtocol[Event]):
                 message_id=message.message_id,
                 queue_id=message.queue_id,
             )
-            self._services.journal.record_submission(submitted, error)
+            self._services.tracer.record_submission(submitted, error)
 
 
 class MilterFactory(ClientConnectionFactory[MilterProtocol]):

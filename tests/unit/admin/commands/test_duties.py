@@ -5,7 +5,7 @@ import shlex
 
 from click.testing import Result
 
-from sora.mail.delivery.delivery_journal import DeliveryJournal
+from sora.mail.delivery.delivery_tracer import DeliveryTracer
 from tests.unit.admin.cli_case import CONFIG, CliTestCase
 from tests.unit.servers.admin_api import api_case
 
@@ -27,7 +27,7 @@ class DutyCommandTests(CliTestCase):
     def deliver_traced_message(self) -> None:
         api = api_case.ApiTestCase()
         api.serve_store(self.storage.store)
-        api.services.deliverer._journal = DeliveryJournal(self.storage.store.deliveries, self.clock)
+        api.services.deliverer._tracer = DeliveryTracer(self.storage.store.deliveries, self.clock)
         message = "From: eve@x.example\r\nSubject: Pay\r\n\r\nnow\r\n"
         api.call_ok("POST", "/mail/deliver", {"recipients": [ANN], "from": "eve@x.example", "message": message})
         self.clock.advance(1)

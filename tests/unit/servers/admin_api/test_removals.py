@@ -7,7 +7,7 @@ from sora.administration.caller import EnabledFeatures
 from sora.core import flags
 from sora.core.flags import FlagChangeMode
 from sora.core.quota import QuotaLimits
-from sora.mail.delivery.delivery_journal import DeliveryJournal
+from sora.mail.delivery.delivery_tracer import DeliveryTracer
 from sora.migration.maildir.held_mail import list_held_mailboxes
 from sora.storage.interfaces.audit_trail import AuditQuery
 from sora.storage.interfaces.model import Actor, FlagChange, NewMailbox
@@ -25,7 +25,7 @@ class RemovalCase(PeopleTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.change_services(configured=EnabledFeatures((), {"shared_mailboxes": True}))
-        self.services.deliverer._journal = DeliveryJournal(self.store.deliveries, self.clock)
+        self.services.deliverer._tracer = DeliveryTracer(self.store.deliveries, self.clock)
         self.ids = {one: self.call_ok("POST", "/accounts", {"email": one})["account_id"] for one in (ANN, BOB, BOSS)}
         self.ids |= {one: self.call_ok("POST", "/accounts", {"email": one})["account_id"] for one in (LINKED, ZOE)}
 

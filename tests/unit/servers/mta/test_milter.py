@@ -7,7 +7,7 @@ from twisted.internet.defer import Deferred, fail
 
 from sora.core.account_states import AccountKind
 from sora.core.errors import DatabaseUnavailable
-from sora.mail.delivery.admission_journal import AdmissionJournal
+from sora.mail.delivery.admission_tracer import AdmissionTracer
 from sora.mail.outgoing_gate import TICKET_LIFETIME, OutgoingGate
 from sora.protocols.mta.milter import MilterFramer, MilterStep
 from sora.servers.mta.milter import MilterFactory, MilterServices
@@ -71,8 +71,8 @@ class MilterTests(MtaServerCase):
             issues_tickets=True,
             now=self.clock.seconds,
         )
-        journal = AdmissionJournal(self.store.deliveries.add, self.clock, refusals_max=100)
-        self.factory = MilterFactory(MilterServices(self.connection_limits("milter"), self.gate, 3, journal))
+        tracer = AdmissionTracer(self.store.deliveries.add, self.clock, refusals_max=100)
+        self.factory = MilterFactory(MilterServices(self.connection_limits("milter"), self.gate, 3, tracer))
 
     def answers(self, *messages: bytes) -> list[bytes]:
         """Return the answers to messages, without those that only let Postfix continue before the last one."""

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from sora.core.errors import DatabaseUnavailable
 from sora.core.ids import PermanentId
 from sora.core.quota import QuotaLimits
-from sora.mail.delivery.admission_journal import AdmissionJournal
+from sora.mail.delivery.admission_tracer import AdmissionTracer
 from sora.mail.delivery.recipient_admission import RecipientAdmission
 from sora.protocols.mta.policy import PolicyFramer, PolicyRequest, PolicyRequestTooLong
 from sora.servers.mta.lookups import PolicyFactory, PolicyServices
@@ -76,8 +76,8 @@ class PolicyTests(MtaServerCase):
 
     def serve(self, *, defers: bool = True, **settings: bool) -> None:
         admission = RecipientAdmission(self.store.accounts, **settings)
-        journal = AdmissionJournal(self.store.deliveries.add, self.clock, refusals_max=100)
-        self.factory = PolicyFactory(PolicyServices(self.connection_limits("policy"), admission, defers, journal))
+        tracer = AdmissionTracer(self.store.deliveries.add, self.clock, refusals_max=100)
+        self.factory = PolicyFactory(PolicyServices(self.connection_limits("policy"), admission, defers, tracer))
 
     def limit(self, **limits: int) -> None:
         self.successResultOf(self.store.quotas.set_limits(self.account, QuotaLimits(**limits)))

@@ -1,4 +1,4 @@
-"""Tests of the delivery journal: batched writes, retries during outages, and counting of lost records."""
+"""Tests of the delivery tracer: batched writes, retries during outages, and counting of lost records."""
 
 from collections.abc import Sequence
 
@@ -8,7 +8,7 @@ from twisted.trial import unittest
 
 from sora.core import errors
 from sora.core.errors import DatabaseUnavailable
-from sora.mail.delivery.delivery_journal import DeliveryJournal, describe_failure, find_queue_id
+from sora.mail.delivery.delivery_tracer import DeliveryTracer, describe_failure, find_queue_id
 from sora.mime.describe import make_description
 from sora.mime.envelope import find_author
 from sora.observe import metrics
@@ -71,12 +71,12 @@ class FailureTests(unittest.SynchronousTestCase):
                 self.assertEqual(is_refused, find_codes(error)[0] >= 500, kind)
 
 
-class JournalTests(DeliverCase):
+class TracerTests(DeliverCase):
     def setUp(self) -> None:
         super().setUp()
         self.ann = self.account("a@example.org", "alias@example.org")
-        self.journal = DeliveryJournal(self.store.deliveries, self.clock)
-        self.make(journal=self.journal)
+        self.tracer = DeliveryTracer(self.store.deliveries, self.clock)
+        self.make(tracer=self.tracer)
 
     def traced(self, **sought: str) -> list[TracedDelivery]:
         self.clock.advance(1)
@@ -101,7 +101,7 @@ class JournalTests(DeliverCase):
 
     def test_delivery_log_writes_its_buffered_entries_to_the_database_at_shutdown(self) -> None:
         self.deliver("a@example.org")
-        self.run_now(self.journal.stop())
+        self.run_now(self.tracer.stop())
         self.assertEqual(len(self.traced()), 1)
         self.assertEqual(self.clock.getDelayedCalls(), [])
         self.successResultOf(self.store.mailboxes.create(self.ann, NewMailbox("Later")))

@@ -40,7 +40,7 @@ def find_queue_id(raw: bytes) -> str:
     return "" if match is None else match[1].decode("ascii")
 
 
-class DeliveryJournal:
+class DeliveryTracer:
     """The delivery trace of all messages."""
 
     def __init__(

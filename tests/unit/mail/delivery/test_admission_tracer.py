@@ -9,8 +9,8 @@ from twisted.internet.task import Clock
 from twisted.trial import unittest
 
 from sora.core.errors import NoSuchAccount
-from sora.mail.delivery.admission_journal import LIMIT_PERIOD, AdmissionJournal, SubmittedMessage
-from sora.mail.delivery.delivery_journal import TEXT_MAX
+from sora.mail.delivery.admission_tracer import LIMIT_PERIOD, AdmissionTracer, SubmittedMessage
+from sora.mail.delivery.delivery_tracer import TEXT_MAX
 from sora.storage.interfaces.deliveries import Delivery
 
 
@@ -19,7 +19,7 @@ class RefusalLimitTests(unittest.SynchronousTestCase):
         self.clock = Clock()
         self.writes: list[Counter[str]] = []
         self.authors: set[str] = set()
-        self.journal = AdmissionJournal(self.write_records, self.clock, refusals_max=30)
+        self.tracer = AdmissionTracer(self.write_records, self.clock, refusals_max=30)
 
     async def write_records(self, records: Sequence[Delivery]) -> None:
         self.writes.append(Counter(record.sender for record in records))
@@ -27,7 +27,7 @@ class RefusalLimitTests(unittest.SynchronousTestCase):
 
     def refuse_senders(self, *senders: str) -> None:
         for sender in senders:
-            self.journal.record_refusal(sender, "x@", NoSuchAccount("no"), peer="", protocol="LMTP", holder=None)
+            self.tracer.record_refusal(sender, "x@", NoSuchAccount("no"), peer="", protocol="LMTP", holder=None)
         self.clock.advance(1)
 
     def test_flood_of_one_sender_leaves_room_for_others(self) -> None:
@@ -48,13 +48,13 @@ class RefusalLimitTests(unittest.SynchronousTestCase):
             message = SubmittedMessage(
                 user=user, sender=sender, author="a" * 9_000, recipients=["x@y"] * 50, message_id=b"", queue_id=""
             )
-            self.journal.record_submission(message, error)
+            self.tracer.record_submission(message, error)
         self.clock.advance(1)
         self.assertEqual(
             (sum(self.writes, Counter[str]()), self.authors), ({"sent": 50, "refused": 3}, {"a" * TEXT_MAX})
         )
 
     def test_limit_of_zero_records_no_refusal(self) -> None:
-        self.journal = AdmissionJournal(self.write_records, self.clock, refusals_max=0)
+        self.tracer = AdmissionTracer(self.write_records, self.clock, refusals_max=0)
         self.refuse_senders("eve")
         self.assertEqual(self.writes, [])

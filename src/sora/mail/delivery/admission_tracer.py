@@ -15,7 +15,7 @@ from twisted.logger import Logger
 
 from sora.core.address import parse_recipient
 from sora.core.errors import AddressInvalid, SoraError
-from sora.mail.delivery.delivery_journal import TEXT_MAX, describe_failure, read_message_id
+from sora.mail.delivery.delivery_tracer import TEXT_MAX, describe_failure, read_message_id
 from sora.storage.batched_ledger import BatchedLedger
 from sora.storage.interfaces.accounts import RecipientRow
 from sora.storage.interfaces.deliveries import NO_ACCOUNT, Delivery, DeliveryFate
@@ -40,7 +40,7 @@ class SubmittedMessage:
     queue_id: str
 
 
-class AdmissionJournal:
+class AdmissionTracer:
     """The part of the delivery trace that the answers to mail servers make."""
 
     log = Logger()
