@@ -82,6 +82,9 @@ class HostProbe:
         """Return why nothing answers on a port; None if something does."""
         try:
             socket.create_connection((address, port), CONNECTION_TIMEOUT).close()
+        except ConnectionResetError:
+            # The server has accepted the connection and ended it at once, for example because of `allowed_hosts`.
+            return None
         except OSError as error:
             return error.strerror or str(error)
         return None
