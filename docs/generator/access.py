@@ -84,7 +84,8 @@ _AFTER_KINDS: Final = """
 ## When sign-ins end
 
 **ends**: open connections lose the access, and new ones are refused. **closes**: open connections are closed, but the
-client can sign in again. An empty cell: nothing changes. A token that is issued after the event is a new way in.
+client can sign in again. An empty cell: nothing changes. A token that is issued after the event, or in
+the same second, is a new way in.
 """
 _END: Final = """
 That takes a few seconds at most, on all nodes; a connection first finishes its running command. An outage of the

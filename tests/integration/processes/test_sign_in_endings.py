@@ -106,11 +106,14 @@ class SignInEndingTests(OperatedCase):
             WayIn.TOKEN: self.issuer.token(ann, sub=event, exp=math.floor(ends.timestamp()), email_verified=True),
             WayIn.CERTIFICATE: self.write_certificate(ann, lifetime),
         }
+        next_second = math.floor(time.time()) + 1
         if event == "expiry":
             self.expiry = time.time() + lifetime
         account = self.clients.enter_context(closing(SignedInAccount(self.second, ann, secrets, event, ben)))
         if event == "sign_out_others":
             self.other_session = account.open_session()
+        # A token's time has whole seconds. In its own second, it counts as younger than the event.
+        wait_until(lambda: time.time() >= next_second, "the second after the token's")
         return account
 
     def bring_about(self, event: str, account: SignedInAccount) -> None:
