@@ -19,7 +19,16 @@ import struct
 from collections.abc import Iterable
 from errno import ENOBUFS
 from functools import lru_cache
-from ssl import SSLContext, SSLError, SSLSocket, SSLWantReadError, SSLWantWriteError, SSLZeroReturnError
+from ssl import (
+    PROTOCOL_TLS_SERVER,
+    MemoryBIO,
+    SSLContext,
+    SSLError,
+    SSLSocket,
+    SSLWantReadError,
+    SSLWantWriteError,
+    SSLZeroReturnError,
+)
 from typing import Any, Final
 
 from twisted.internet.address import IPv4Address, IPv6Address, UNIXAddress
@@ -57,6 +66,7 @@ PEEK_INTERVAL: Final = 0.02
 """Seconds between two attempts."""
 TLS_RECORDS_PER_TURN: Final = 4
 """TLS records read in one turn of the reactor: as much as one read without TLS."""
+_IDLE_CONTEXT: Final = SSLContext(PROTOCOL_TLS_SERVER)
 CACHED_ADDRESSES_MAX: Final = 256
 """Number of cached address objects. A new connection needs its address several times."""
 
@@ -170,6 +180,7 @@ class LeanConnection:
             except OSError:
                 # The socket is full or broken. The reactor notices that in the next turn, outside of the protocol's
                 # call.
+                clear_tls_errors()
                 sent = 0
             if sent == size:
                 return
@@ -445,6 +456,15 @@ class LeanConnection:
             self.reactor.removeReader(self)
 
 
+def clear_tls_errors() -> None:
+    """Empty this thread's queue of OpenSSL's errors. Call it after a TLS socket has failed.
+
+    Python 3.14 and 3.15 leave a broken pipe there, and report it for the next socket that only has to wait. `ssl` has
+    no function for this, but it empties the queue whenever it makes a connection's object.
+    """
+    _IDLE_CONTEXT.wrap_bio(MemoryBIO(), MemoryBIO(), server_side=True)
+
+
 def wrap_server_socket(plain: socket.socket, context: SSLContext) -> SSLSocket:
     """Wrap a connected socket for TLS as the server. Raises `OSError` if the socket is no longer connected."""
     try:
@@ -571,4 +591,5 @@ class LeanTlsConnection(LeanConnection):
             # Send close_notify without waiting for the peer's (RFC 8446 6.1).
             with contextlib.suppress(OSError, ValueError):
                 gone.unwrap()  # type: ignore[attr-defined]
+        clear_tls_errors()
         super()._close(gone)

@@ -486,6 +486,21 @@ class TlsContract(TransportContract):
         self.leave(client)
         self.assertEqual(self.wait_for_close(), ConnectionDone)
 
+    def test_client_that_has_vanished_breaks_no_other_connection(self) -> None:
+        gone, staying = self.connect(), self.connect()
+        for client, server in zip((gone, staying), self.more, strict=True):
+            server.transport.write(b"hello")
+            self.read(client, 5)
+        gone.close()
+        # The first write provokes a reset, and a later one meets the broken pipe.
+        for _ in range(3):
+            self.server.transport.write(b"x")
+        other = self.more[1]
+        other.transport.write(b"y" * LARGE_SIZE)
+        other.transport.doWrite()
+        self.assertEqual(len(self.read(staying, LARGE_SIZE)), LARGE_SIZE)
+        self.assertIsNone(other.reason)
+
     def test_closing_a_tls_transport_sends_close_notify(self) -> None:
         client = self.connect()
         client.suppress_ragged_eofs = False

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from docs.generator.access import WayIn
 
+from sora.net.lean_transport import clear_tls_errors
 from tests.integration.processes.operated_case import PASSWORD, OperatedNode
 from tests.support.blocking_clients import BrokenPromise, JmapSocket, LineClient, expect, make_basic_header, request
 
@@ -133,4 +134,5 @@ class SignedInAccount:
 def _succeeds(check: Callable[..., Any]) -> bool:
     with suppress(OSError, BrokenPromise):
         return bool(check())
+    clear_tls_errors()
     return False
