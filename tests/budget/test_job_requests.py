@@ -35,6 +35,8 @@ class SteadyUploadTests(unittest.SynchronousTestCase):
             objects,
             clock=self.clock,
             settings=settings,
+            feed=self.store.feed,
+            failed_uploads=self.store.uploads,
             packer=BodyPacker(self.store.bodies, objects),
             pack_delay=settings.pack_delay,
         )

@@ -210,7 +210,7 @@ class TextIndexContract(StoreContract):
         await self._fill(chance, 5 * SEGMENT + 3)
         await self.request_index(self.inbox)
         clock = Clock()
-        indexer = TextIndexer(self.indexes, clock=clock, segment=SEGMENT)
+        indexer = TextIndexer(self.indexes, clock=clock, feed=self.store.feed, segment=SEGMENT)
         for _ in range(4):
             await indexer.step()
         self.assertEqual(len(await self.uids_indexed()), 4)

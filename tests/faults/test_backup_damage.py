@@ -110,7 +110,15 @@ class DamageCase(BackupCase):
         packer = BodyPacker(self.store.bodies, PackingObjectStore(self.objects))
         objects: Any = self.objects
         settings = UploaderSection(wake_interval=0.01)
-        uploader = Uploader(self.store.bodies, objects, clock=reactor, settings=settings, packer=packer)
+        uploader = Uploader(
+            self.store.bodies,
+            objects,
+            clock=reactor,
+            settings=settings,
+            feed=self.store.feed,
+            failed_uploads=self.store.uploads,
+            packer=packer,
+        )
         uploader.startService()
         while server().execute(self.settings.name, "SELECT FROM staged_bodies"):
             await aio.sleep(reactor, 0.01)

@@ -193,7 +193,7 @@ class SearchModelTests(TextPackCase):
                 await self.settle(converts=stage == "converted")
                 await self.store.messages.remove(self.inbox, [messages.pop(chance.randrange(20)).uid], self.actor)
             await self.store.text_indexes.read_rows(self.inbox, [0], creates_missing=True)
-            await TextIndexer(self.store.text_indexes, clock=Clock(), segment=SEGMENT).step()
+            await TextIndexer(self.store.text_indexes, clock=Clock(), feed=self.store.feed, segment=SEGMENT).step()
             await mailbox.refresh()
             view.update(mailbox.version, ExpungePolicy.ALLOWED)
             searches = searches[::2] + [make_search(chance) for _ in range(search_count)]

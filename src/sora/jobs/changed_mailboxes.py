@@ -19,18 +19,18 @@ MAILBOXES_MAX: Final = 20_000
 
 
 class ChangedMailboxes:
-    """The mailboxes that have changed since a job last found no work. Without a feed, these are all."""
+    """The mailboxes that have changed since a job last found no work."""
 
-    def __init__(self, feed: ChangeFeed | None, clock: IReactorTime) -> None:
+    def __init__(self, feed: ChangeFeed, clock: IReactorTime) -> None:
         self._feed = feed
         self._clock = clock
         self._mailboxes: set[MailboxId] = set()
         self._since = 0.0
         self._full_look_at = -math.inf
 
-    def subscribe(self) -> Callable[[], None] | None:
+    def subscribe(self) -> Callable[[], None]:
         """Follow the changes; return the function that ends this."""
-        return None if self._feed is None else self._feed.subscribe_to_all(self._note_event, urgency=FeedUrgency.SOON)
+        return self._feed.subscribe_to_all(self._note_event, urgency=FeedUrgency.SOON)
 
     def _note_event(self, event: FeedEvent) -> None:
         if isinstance(event, FeedLost) or len(self._mailboxes) >= MAILBOXES_MAX:
@@ -48,7 +48,7 @@ class ChangedMailboxes:
         The changes are forgotten only if it finds no work.
         """
         now, full_look_at, mailboxes = self._clock.seconds(), self._full_look_at, self._mailboxes
-        is_full = self._feed is None or now >= full_look_at
+        is_full = now >= full_look_at
         self._mailboxes, self._full_look_at = set(), now + FULL_INTERVAL if is_full else full_look_at
         is_done = False
         try:

@@ -50,7 +50,7 @@ class HealthWatcher(BackgroundWorker):
         *,
         clock: IReactorTime,
         hostname: str,
-        feed: ChangeFeed | None = None,
+        feed: ChangeFeed,
         interval: float = 60.0,
     ) -> None:
         """`checks`: by part, a function that raises a `SoraError` if the part fails."""
@@ -64,10 +64,8 @@ class HealthWatcher(BackgroundWorker):
         self._feed = feed
         self._totals_due_at = -math.inf
 
-    def subscribe_to_feed(self) -> Callable[[], None] | None:
+    def subscribe_to_feed(self) -> Callable[[], None]:
         """Follow the changes of accounts and of the names of mailboxes."""
-        if self._feed is None:
-            return None
         return self._feed.subscribe_to_all(self._forget_totals, urgency=FeedUrgency.NEVER)
 
     def _forget_totals(self, _: object = None) -> None:
@@ -79,7 +77,7 @@ class HealthWatcher(BackgroundWorker):
         last = await self._backups.last()
         if last is not None:
             metrics.LAST_BACKUP.set(last.moment.timestamp())
-        if self._feed is None or self._clock.seconds() >= self._totals_due_at:
+        if self._clock.seconds() >= self._totals_due_at:
             await self._update_totals()
         return False
 

@@ -36,7 +36,7 @@ class EventRunner(BackgroundWorker):
         filer: EventScriptRunner,
         *,
         clock: IReactorTime,
-        feed: ChangeFeed | None = None,
+        feed: ChangeFeed,
         interval: float = 60.0,
     ) -> None:
         super().__init__("mailbox events", clock=clock, interval=interval)
@@ -44,10 +44,8 @@ class EventRunner(BackgroundWorker):
         self._filer = filer
         self._feed = feed
 
-    def subscribe_to_feed(self) -> Callable[[], None] | None:
+    def subscribe_to_feed(self) -> Callable[[], None]:
         """Follow the queue of events."""
-        if self._feed is None:
-            return None
         return self._feed.subscribe_to_all(self._on_feed_event, urgency=FeedUrgency.NEVER)
 
     def _on_feed_event(self, event: FeedEvent) -> None:

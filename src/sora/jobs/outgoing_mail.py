@@ -120,10 +120,10 @@ class OutgoingMailSender(BackgroundWorker):
         clock: IReactorTime,
         hostname: str,
         settings: RelayQueueSection,
+        send_member_copy: Callable[[MemberCopy, bytes], Awaitable[None]],
+        prepare: Callable[[], Awaitable[None]],
+        feed: ChangeFeed,
         spam_trainer: MailCarrier | None = None,
-        send_member_copy: Callable[[MemberCopy, bytes], Awaitable[None]] | None = None,
-        prepare: Callable[[], Awaitable[None]] | None = None,
-        feed: ChangeFeed | None = None,
         tracer: DeliveryTracer | None = None,
         now: Callable[[], datetime] = lambda: datetime.now(UTC),
     ) -> None:
@@ -142,6 +142,7 @@ class OutgoingMailSender(BackgroundWorker):
         self._spam_trainer = spam_trainer
         self._send_member_copy = send_member_copy
         self._prepare = prepare
+        self._is_prepared = False
         self._bodies = bodies
         self._hostname = hostname
         self._feed = feed
@@ -172,9 +173,9 @@ class OutgoingMailSender(BackgroundWorker):
 
     # ------------------------------------------------------------ the service
 
-    def subscribe_to_feed(self) -> Callable[[], None] | None:
+    def subscribe_to_feed(self) -> Callable[[], None]:
         """Follow the queue."""
-        return None if self._feed is None else self._feed.subscribe(OUTGOING_QUEUE, lambda _: self.wake())
+        return self._feed.subscribe(OUTGOING_QUEUE, lambda _: self.wake())
 
     def startService(self) -> None:
         """Start with a round at once, and extend the leases of messages that are being sent."""
@@ -212,9 +213,9 @@ class OutgoingMailSender(BackgroundWorker):
 
     async def step(self) -> bool:
         """Start sending due messages; return True if there may be more."""
-        if self._prepare is not None:
+        if not self._is_prepared:
             await self._prepare()
-            self._prepare = None
+            self._is_prepared = True
         self._is_clock_trusted = await self.may_expire()
         more = await self._claim_and_send()
         if self._clock.seconds() < self._paused_until:
@@ -353,8 +354,6 @@ class OutgoingMailSender(BackgroundWorker):
 
     async def _send_to_members(self, mail: OutgoingMessage, copy: MemberCopy, content: bytes) -> None:
         try:
-            if self._send_member_copy is None:
-                raise Temporary("this queue does not deliver to members")
             await self._send_member_copy(copy, content)
         except SoraError as error:
             await self._handle_member_error(mail, content, error)

@@ -38,7 +38,7 @@ class QuotaNotifier(BackgroundWorker):
         *,
         thresholds: Sequence[int],
         clock: IReactorTime,
-        feed: ChangeFeed | None = None,
+        feed: ChangeFeed,
     ) -> None:
         """`thresholds`: at least one percentage."""
         super().__init__("quota-notices", clock=clock, interval=INTERVAL)
@@ -50,7 +50,7 @@ class QuotaNotifier(BackgroundWorker):
         self._waiting: set[AccountId] = set()
         """Accounts that are still to be examined."""
 
-    def subscribe_to_feed(self) -> Callable[[], None] | None:
+    def subscribe_to_feed(self) -> Callable[[], None]:
         """Follow the changes of all mailboxes."""
         return self._changes.subscribe()
 

@@ -24,12 +24,12 @@ _RETRIES_AT_ONCE: Final = 100
 class SortKeyPacker(BackgroundWorker):
     """Packs one page of sort keys after the other."""
 
-    def __init__(self, messages: MessageStore, *, clock: IReactorTime, feed: ChangeFeed | None = None) -> None:
+    def __init__(self, messages: MessageStore, *, clock: IReactorTime, feed: ChangeFeed) -> None:
         super().__init__("sort-keys", clock=clock, interval=_INTERVAL)
         self._messages = messages
         self._changed = ChangedMailboxes(feed, clock)
 
-    def subscribe_to_feed(self) -> Callable[[], None] | None:
+    def subscribe_to_feed(self) -> Callable[[], None]:
         """Note which mailboxes change."""
         return self._changed.subscribe()
 

@@ -49,7 +49,7 @@ class TextIndexer(BackgroundWorker):
         indexes: TextIndexStore,
         *,
         clock: IReactorTime,
-        feed: ChangeFeed | None = None,
+        feed: ChangeFeed,
         background: BackgroundRunner = run_at_once,
         segment: int = limits.TEXT_SEGMENT,
         interval: float = _INTERVAL,
@@ -62,7 +62,7 @@ class TextIndexer(BackgroundWorker):
         self._tidy_at = clock.seconds()
         self._changed = ChangedMailboxes(feed, clock)
 
-    def subscribe_to_feed(self) -> Callable[[], None] | None:
+    def subscribe_to_feed(self) -> Callable[[], None]:
         """Note which mailboxes change."""
         return self._changed.subscribe()
 

@@ -70,7 +70,13 @@ class BackupTests(BackupCase):
     async def test_backup_contains_all_mail_that_was_acknowledged_before_it_started(self) -> None:
         packer = BodyPacker(self.store.bodies, PackingObjectStore(self.objects))
         uploader = Uploader(
-            self.store.bodies, self.objects, clock=reactor, settings=UploaderSection(wake_interval=0.01), packer=packer
+            self.store.bodies,
+            self.objects,
+            clock=reactor,
+            settings=UploaderSection(wake_interval=0.01),
+            feed=self.store.feed,
+            failed_uploads=self.store.uploads,
+            packer=packer,
         )  # type: ignore[arg-type]
         uploader.startService()
         acknowledged: dict[int, float] = {}

@@ -7,6 +7,7 @@ from twisted.internet import reactor
 from sora import aio
 from sora.config.storage import UploaderSection
 from sora.jobs.upload import Uploader
+from sora.storage.postgres.feed.listeners import FeedListeners
 from tests.integration.s3.fake_s3 import Chaos, Fault
 from tests.integration.s3.s3_case import S3Case
 from tests.support.long import long_test
@@ -71,7 +72,12 @@ class UploadUnderFaultsTests(S3Case):
                 bodies.stage(number, b"%d/%d" % (seed, number) * 100)
             store = self.store(breaker_failures=1000, attempts_max=2)
             uploader = Uploader(
-                bodies, store, clock=reactor, settings=UploaderSection(wake_interval=0.02, concurrency=4)
+                bodies,
+                store,
+                clock=reactor,
+                settings=UploaderSection(wake_interval=0.02, concurrency=4),
+                feed=FeedListeners(),
+                failed_uploads=bodies,
             )
             uploader.startService()
             while len(recorded := {entry[1] for entry in bodies.log if entry[0] == "uploaded"}) < 30:

@@ -12,7 +12,7 @@ from sora.aio import start
 from sora.auth.cache import VerifiedCache
 from sora.auth.hashing_pool import HashingPriority, HashingRequester
 from sora.auth.login import Authenticator, SignedIn
-from sora.auth.throttle import SignInThrottle, ThrottleRules
+from sora.auth.throttle import NO_THROTTLE, SignInThrottle, ThrottleRules
 from sora.core.errors import AuthenticationFailed, Busy
 from sora.core.ids import AccountId
 from sora.protocols.sasl import passwords
@@ -96,9 +96,9 @@ class LoginTestCase(unittest.SynchronousTestCase):
         self.cache = VerifiedCache(clock=self.clock.seconds, ttl=300.0)
         self.throttle = SignInThrottle(clock=self.clock.seconds, rules=ThrottleRules(max_delay=8.0))
         self.account = self.create(USER, "secret")
-        self.authenticator = self.make(None)
+        self.authenticator = self.make(SignInThrottle(clock=self.clock.seconds, rules=NO_THROTTLE))
 
-    def make(self, throttle: SignInThrottle | None) -> Authenticator:
+    def make(self, throttle: SignInThrottle) -> Authenticator:
         return Authenticator(
             self.store.accounts,
             self.clock,

@@ -18,7 +18,7 @@ from sora.auth.login import Authenticator, SignedIn
 from sora.auth.login_account_cache import CACHE_TTL, LoginAccountCache
 from sora.auth.shared_login_cache import LIFETIME_MAX, SharedLoginCache, compute_size
 from sora.auth.sign_in_reception import REFUSAL_TEXT
-from sora.auth.throttle import WAITING_MAX, ThrottleRules
+from sora.auth.throttle import NO_THROTTLE, WAITING_MAX, SignInThrottle, ThrottleRules
 from sora.auth.tokens import TokenIdentity, TokenRefused
 from sora.config.auth import AuthSection
 from sora.core.errors import AuthenticationFailed, Busy, DatabaseUnavailable, IssuerUnavailable
@@ -404,6 +404,7 @@ class PasswordInUseTests(LoginTestCase):
             hashing=self.hashing,
             bcrypt_cost=COST,
             cache=self.cache,
+            throttle=self.throttle,
             recall=self.known.find_cached,
         )
 
@@ -485,7 +486,7 @@ class ProcessesTests(LoginTestCase):
         super().setUp()
         self.here = self.authenticator
         self.cache = VerifiedCache(clock=self.clock.seconds, shared_cache=self.cache.shared_cache, key=self.cache.key)
-        self.there = self.make(None)
+        self.there = self.make(SignInThrottle(clock=self.clock.seconds, rules=NO_THROTTLE))
 
     def sign_in_there(self, password: str = "secret") -> "Deferred[SignedIn]":
         self.authenticator = self.there
@@ -553,7 +554,12 @@ class RehashTests(LoginTestCase):
     def test_weak_hash_is_replaced_after_a_successful_sign_in(self) -> None:
         weak = passwords.hash_password("secret", cost=COST)
         self.authenticator = Authenticator(
-            self.store.accounts, self.clock, hashing=self.hashing, bcrypt_cost=COST + 1, cache=self.cache
+            self.store.accounts,
+            self.clock,
+            hashing=self.hashing,
+            bcrypt_cost=COST + 1,
+            cache=self.cache,
+            throttle=self.throttle,
         )
         account = self.create("weak@example.org", "", hash=weak)
         self.refusal("weak@example.org", "wrong")
@@ -568,7 +574,12 @@ class RehashTests(LoginTestCase):
 
     def test_login_does_not_wait_for_the_upgrade_of_a_weak_password_hash(self) -> None:
         self.authenticator = Authenticator(
-            self.store.accounts, self.clock, hashing=self.hashing, bcrypt_cost=COST + 1, cache=self.cache
+            self.store.accounts,
+            self.clock,
+            hashing=self.hashing,
+            bcrypt_cost=COST + 1,
+            cache=self.cache,
+            throttle=self.throttle,
         )
         self.hashing.held = True
         signing_in = self.sign_in()

@@ -20,7 +20,7 @@ MASTERED = f"{USER}*admin"
 class MasterTests(LoginTestCase):
     """A master called admin, whose password is sesame."""
 
-    def make(self, throttle: SignInThrottle | None) -> Authenticator:
+    def make(self, throttle: SignInThrottle) -> Authenticator:
         return Authenticator(
             self.store.accounts,
             self.clock,

@@ -3,6 +3,7 @@
 import random
 from collections.abc import Callable
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any
 
 from twisted.internet.defer import Deferred, succeed
@@ -92,6 +93,7 @@ class RelayTestCase(SynchronousTestCase):
             feed=self.store.feed,
             tracer=self.tracer,
             send_member_copy=self.send_member_copy,
+            prepare=partial(self.store.outbox.set_training, False),
             now=lambda: datetime.fromtimestamp(self.clock.seconds(), UTC),
             settings=RelayQueueSection(
                 **{"retry_backoff": (60.0, 300.0), "max_attempts": 3, "max_age": 1000.0, **options}

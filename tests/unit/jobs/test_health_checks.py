@@ -14,6 +14,7 @@ from sora.observe import metrics, storage_metrics
 from sora.observe.meters import read_value
 from sora.storage.interfaces.accounts import StoreTotals
 from sora.storage.interfaces.backups import BackupRecord
+from sora.storage.postgres.feed.listeners import FeedListeners
 from sora.storage.requester import CHECK_REQUESTER, Requester, get_requester
 from tests.support.blocking_store import BlockingStore
 
@@ -37,8 +38,15 @@ class WatchTests(unittest.SynchronousTestCase):
         self.clock.advance(1_800_000_000)
         accounts: Any = self
         self.backups = BlockingStore(self.clock).backups
+        self.feed = FeedListeners()
         self.watch = HealthWatcher(
-            {"it": self.part.check_health}, accounts, self.backups, clock=self.clock, hostname="mx", interval=60.0
+            {"it": self.part.check_health},
+            accounts,
+            self.backups,
+            clock=self.clock,
+            hostname="mx",
+            feed=self.feed,
+            interval=60.0,
         )
 
     def estimate_totals(self) -> "Deferred[StoreTotals]":
@@ -77,6 +85,16 @@ class WatchTests(unittest.SynchronousTestCase):
     def test_account_and_mailbox_totals_are_exported_as_metrics(self) -> None:
         self.check_health()
         self.assertEqual((read_value(storage_metrics.ACCOUNTS), read_value(storage_metrics.MAILBOXES)), (7, 9))
+
+    def test_totals_are_counted_again_only_after_a_change(self) -> None:
+        self.watch.subscribe_to_feed()
+        self.check_health()
+        self.patch(self, "estimate_totals", lambda: succeed(StoreTotals(8, 9)))
+        self.check_health()
+        self.assertEqual(read_value(storage_metrics.ACCOUNTS), 7)
+        self.feed.notify_lost()
+        self.check_health()
+        self.assertEqual(read_value(storage_metrics.ACCOUNTS), 8)
 
     def test_time_of_the_last_backup_is_exported_as_a_metric(self) -> None:
         moment = datetime(2026, 5, 1, tzinfo=UTC)

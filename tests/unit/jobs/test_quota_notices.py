@@ -42,7 +42,7 @@ class QuotaNotifierTests(unittest.SynchronousTestCase):
         job = QuotaNotifier(
             store.quotas, store.messages, appender, thresholds=(80, 95), clock=self.clock, feed=store.feed
         )
-        self.addCleanup(job.subscribe_to_feed() or (lambda: None))
+        self.addCleanup(job.subscribe_to_feed())
         return job
 
     def store_mail(self, account: AccountId, count: int) -> None:

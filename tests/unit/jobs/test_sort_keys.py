@@ -5,6 +5,7 @@ from twisted.internet.task import Clock
 from twisted.trial import unittest
 
 from sora.jobs.sort_keys import SortKeyPacker
+from sora.storage.postgres.feed.listeners import FeedListeners
 
 
 class SortKeyPackerTests(unittest.SynchronousTestCase):
@@ -21,7 +22,7 @@ class SortKeyPackerTests(unittest.SynchronousTestCase):
                 asked.append(Deferred())
                 return asked[-1]
 
-        packer = SortKeyPacker(Messages(), clock=clock)
+        packer = SortKeyPacker(Messages(), clock=clock, feed=FeedListeners())
         packer.startService()
         clock.advance(0.1)
         asked[0].callback(True)

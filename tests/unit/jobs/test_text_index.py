@@ -24,7 +24,8 @@ class TextIndexerTests(unittest.SynchronousTestCase):
         self.inbox = self.fixture.id("INBOX")
         self.indexes = RecordingProxy(self.fixture.store.text_indexes)
         self.clock = self.fixture.store.clock
-        self.indexer = TextIndexer(self.indexes, clock=self.clock, segment=SEGMENT)
+        self.indexer = TextIndexer(self.indexes, clock=self.clock, feed=self.fixture.store.feed, segment=SEGMENT)
+        self.addCleanup(self.indexer.subscribe_to_feed())
 
     def step(self) -> bool:
         """Do a round."""
@@ -79,7 +80,9 @@ class TextIndexerTests(unittest.SynchronousTestCase):
         self.fixture.deliver(*[None] * SEGMENT)
         self.want()
         bits: Deferred[bytes] = Deferred()
-        indexer = TextIndexer(self.indexes, clock=self.clock, background=lambda *_: bits, segment=SEGMENT)
+        indexer = TextIndexer(
+            self.indexes, clock=self.clock, feed=self.fixture.store.feed, background=lambda *_: bits, segment=SEGMENT
+        )
         running = start(indexer.step())
         self.clock.advance(text_index._LEASE)
         bits.callback(b"")

@@ -131,7 +131,13 @@ class UploaderTests(unittest.SynchronousTestCase):
 
         settings = UploaderSection(concurrency=4)
         self.uploader = Uploader(
-            self.bodies, self.objects, clock=self.clock, settings=settings, cache_texts=parse_for_ever
+            self.bodies,
+            self.objects,
+            clock=self.clock,
+            settings=settings,
+            feed=self.feed,
+            failed_uploads=self.bodies,
+            cache_texts=parse_for_ever,
         )
         self.bodies.stage(1, b"one")
         self.uploader.startService()
@@ -330,6 +336,8 @@ class PackedTests(unittest.SynchronousTestCase):
             self.objects,
             clock=self.clock,
             settings=UploaderSection(concurrency=2),
+            feed=FakeFeed(),
+            failed_uploads=self.bodies,
             packer=self.packer,
         )
 

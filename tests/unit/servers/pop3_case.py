@@ -15,6 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from sora.auth.login import Authenticator
 from sora.auth.plaintext_rule import permits_plaintext
 from sora.auth.sign_in_gate import SignInGate
+from sora.auth.throttle import SignInThrottle
 from sora.core.ids import AccountId
 from sora.mail.selected.mailbox_state_cache import MailboxStateCache
 from sora.mail.selected.maildrop import Maildrops
@@ -77,7 +78,13 @@ class Pop3Case(SynchronousTestCase):
         self.mailboxes: Any = RecordingProxy(self.store.mailboxes)
         self.bodies: Any = RecordingProxy(self.reader())
         gate = SignInGate(
-            Authenticator(self.store.accounts, self.clock, hashing=FakeHashing(), bcrypt_cost=COST),
+            Authenticator(
+                self.store.accounts,
+                self.clock,
+                hashing=FakeHashing(),
+                throttle=SignInThrottle(clock=self.clock.seconds),
+                bcrypt_cost=COST,
+            ),
             "pop3",
             partial(permits_plaintext, insecure_auth=False, trusted_networks=()),
             max_connections_per_user=2,

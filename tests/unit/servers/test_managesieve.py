@@ -15,6 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from sora.auth.login import Authenticator
 from sora.auth.plaintext_rule import permits_plaintext
 from sora.auth.sign_in_gate import SignInGate
+from sora.auth.throttle import SignInThrottle
 from sora.core.errors import DatabaseUnavailable
 from sora.mail.filtering.compiled_scripts import ScriptPrograms, ScriptUseCases
 from sora.net.connection_limits import ConnectionLimits
@@ -47,7 +48,13 @@ class ManageSieveCase(SynchronousTestCase):
         hashed = passwords.hash_password(PASSWORD, cost=COST)
         self.successResultOf(store.accounts.create(USER, hashed, [NewMailbox("INBOX")]))
         gate = SignInGate(
-            Authenticator(store.accounts, self.clock, hashing=FakeHashing(), bcrypt_cost=COST),
+            Authenticator(
+                store.accounts,
+                self.clock,
+                hashing=FakeHashing(),
+                throttle=SignInThrottle(clock=self.clock.seconds),
+                bcrypt_cost=COST,
+            ),
             "managesieve",
             partial(permits_plaintext, insecure_auth=False, trusted_networks=()),
             max_connections_per_user=2,

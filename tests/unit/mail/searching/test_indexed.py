@@ -31,6 +31,12 @@ def body(needle: str) -> keys.TextCriterion:
     return keys.TextCriterion(keys.SearchField.BODY, needle)
 
 
+def make_indexer(fixture: MailFixture) -> TextIndexer:
+    """Return the job that builds text indexes, with segments of eight messages."""
+    store = fixture.store
+    return TextIndexer(store.text_indexes, clock=store.clock, feed=store.feed, segment=8)
+
+
 class RecordingStore(RecordingProxy):
     """Also records the arguments of searches."""
 
@@ -77,9 +83,7 @@ class SearchTextsTests(unittest.SynchronousTestCase):
         for wanted, text in ((False, "word13"), (True, "word14")):
             self.assertEqual(self.find(body(text)), [int(text[-1]) + 1])
             self.assertEqual((self.indexes.asked, self.messages.asked), ([(7, wanted)], [None]))
-        self.fixture.get_result(
-            TextIndexer(self.fixture.store.text_indexes, clock=self.fixture.store.clock, segment=8).step()
-        )
+        self.fixture.get_result(make_indexer(self.fixture).step())
         self.assertEqual(self.find(body("word12")), [3])
         # The candidate, and what came after the index was made.
         self.assertEqual(self.messages.asked, [[3, 9]])
@@ -92,7 +96,7 @@ class SearchTextsTests(unittest.SynchronousTestCase):
         self.view = SessionView(self.mailbox.version, recent_from=1)
         for text in ("first", "second"):
             self.find(keys.make_reader_criterion(keys.SearchField.TEXT, text))
-        indexer = TextIndexer(self.fixture.store.text_indexes, clock=self.fixture.store.clock, segment=8)
+        indexer = make_indexer(self.fixture)
         while self.fixture.get_result(indexer.step()):
             pass
 
@@ -189,9 +193,7 @@ class SearchTextsTests(unittest.SynchronousTestCase):
     def test_search_reads_no_messages_if_the_text_index_rules_out_all_of_them(self) -> None:
         self.find(body("first"))
         self.find(body("second"))
-        self.fixture.get_result(
-            TextIndexer(self.fixture.store.text_indexes, clock=self.fixture.store.clock, segment=8).step()
-        )
+        self.fixture.get_result(make_indexer(self.fixture).step())
         self.assertEqual(self.find(body("nowhere"), keys.FlagCriterion(SEEN), keys.AndOperator(2)), [])
         self.assertEqual((len(self.indexes.asked), self.messages.asked), (1, []))
 
