@@ -22,8 +22,8 @@ from sora.mime.shown_message import list_shown_spans, show_message
 from sora.protocols.imap.fetch_parse import Binary, BinarySize, BodySection, PartialRange
 from sora.protocols.jmap.body_parts import BODY_PROPERTIES
 from sora.protocols.jmap.email_properties import BODY, list_body_spans, select_properties, show_body
-from sora.servers.imap.fetch_excerpts import list_item_spans
 from sora.servers.imap.fetch_items import MessageSections
+from sora.servers.imap.fetch_sources import list_item_spans
 from sora.servers.jmap.calls.blobs import cut_part
 from sora.storage.interfaces.model import FetchRow
 from tests.property.odd_mail import corpus

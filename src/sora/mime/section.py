@@ -1,4 +1,4 @@
-"""Extracts the sections of a message that FETCH names (RFC 3501 6.4.5)."""
+"""Locates the sections of a message that FETCH names (RFC 3501 6.4.5)."""
 
 from enum import Enum
 
@@ -36,17 +36,6 @@ class BodySectionSpec:
 WHOLE_MESSAGE = BodySectionSpec()
 """The section that contains the whole message."""
 _CHOSEN = (SectionKind.HEADER_FIELDS, SectionKind.HEADER_FIELDS_NOT)
-
-
-def extract_section(raw: bytes, parsed: ParsedMessage, section: BodySectionSpec) -> bytes | None:
-    """Return a section's octets; None if the message has no such part (RFC 3501 6.4.5)."""
-    if section == WHOLE_MESSAGE:
-        return raw
-    span = find_section_span(parsed, section)
-    if span is None:
-        return None
-    block = raw[span[0] : span[1]]
-    return rewrite_section(block, section) if is_rewritten(parsed, section) else block
 
 
 def is_rewritten(parsed: ParsedMessage, section: BodySectionSpec) -> bool:

@@ -6,7 +6,8 @@ from twisted.trial import unittest
 
 from sora.mime.describe import make_description
 from sora.mime.parse import parse_message
-from sora.mime.section import WHOLE_MESSAGE, BodySectionSpec, SectionKind, decode_part, extract_section
+from sora.mime.section import WHOLE_MESSAGE, BodySectionSpec, SectionKind, decode_part
+from tests.support.sections import extract_section
 
 PART = b"Content-Type: application/octet-stream\r\nContent-Transfer-Encoding: binary\r\n\r\n"
 
