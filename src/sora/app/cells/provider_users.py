@@ -25,11 +25,13 @@ class ProviderUsersOfCells:
 
     async def is_linked(self, login: LoginAccount, link: ProviderLink, issued_before: float) -> bool:
         """Return whether the user has another account in one of the cells. Raises temporary errors."""
+        if not self.pools:
+            return False
 
         async def ask_cell(name: str) -> bool:
             return await (await self.reach_store(name)).accounts.has_other_account(login, link, issued_before)
 
-        for cell in await self.router.ask(self.router.directory.list_cells) if self.pools else ():
+        for cell in await self.router.ask(self.router.directory.list_cells):
             if cell.name in self.pools and await aio.timeout(
                 aio.start(ask_cell(cell.name)),
                 self.router.settings.timeout,

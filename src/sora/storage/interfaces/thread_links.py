@@ -11,7 +11,10 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
 RETHREADING_STEP: Final = 2
-"""How much a mailbox's modseq rises when messages get another thread. After one other change, threads are the same."""
+"""How much a mailbox's modseq rises when messages get another thread.
+
+If the modseq has risen by less, no message has got another thread, and a cache need not ask `list_rethreaded`.
+"""
 
 
 class UnlinkedMessage(NamedTuple):
