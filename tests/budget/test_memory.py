@@ -92,6 +92,7 @@ def measure_memory(make: Callable[[], Made]) -> tuple[int, Made]:
         tracemalloc.stop()
 
 
+# Covers L11 of docs/develop/test-cases.md.
 class IdleTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         # Log events that the test runner buffers must not count for the sessions.

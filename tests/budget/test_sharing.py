@@ -72,7 +72,7 @@ class SharingTests(BudgetTests):
             ],
         )
 
-    # Covers P7 of docs/develop/test-cases.md.
+    # Covers P7, Z1 of docs/develop/test-cases.md.
     @long_test
     async def test_forbidden_and_missing_mailboxes_cost_the_same_number_of_database_queries(self) -> None:
         await self.store.mailboxes.create(self.world.ids[OWNER], NewMailbox("Secret"))

@@ -118,6 +118,7 @@ class BodiesContract(StoreContract):
         await self.store.bodies.record_upload_failure([done.body.id], "slow down", 0.0)
         self.assertEqual(await self.claim_with_waiting(), [1])
 
+    # Covers D11 of docs/develop/test-cases.md.
     async def test_upload_queue_hands_out_a_body_again_after_its_reservation_expires(self) -> None:
         await self.stage()
         self.assertEqual(len(await self.store.bodies.claim_uploads(10, 0.0)), 1)
@@ -154,6 +155,7 @@ class BodiesContract(StoreContract):
         """List all bodies."""
         return await self.store.checks.list_bodies(after=BodyId(0), limit=100)
 
+    # Covers P5 of docs/develop/test-cases.md.
     async def test_expunged_message_keeps_its_body_until_the_grace_period_ends(self) -> None:
         done = await self.stage()
         await self.store.bodies.record_uploads([done.body.id])

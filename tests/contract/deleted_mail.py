@@ -12,6 +12,7 @@ from tests.contract.base import HASH, StoreContract
 _DAY = 86_400.0
 
 
+# Covers P5 of docs/develop/test-cases.md.
 class DeletedMailContract(StoreContract):
     """Views of deleted messages."""
 

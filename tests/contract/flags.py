@@ -10,6 +10,7 @@ from tests.contract.base import StoreContract
 from tests.contract.mail import new_message
 
 
+# Covers L14 of docs/develop/test-cases.md.
 class FlagsContract(StoreContract):
     """Changes of flags, conditional ones included."""
 

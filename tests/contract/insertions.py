@@ -8,6 +8,7 @@ from tests.contract.base import StoreContract
 from tests.contract.mail import message, new_message
 
 
+# Covers P1 of docs/develop/test-cases.md.
 class InsertionContract(StoreContract):
     """`insert_all_or_none` and `replace`."""
 

@@ -17,6 +17,7 @@ NEW = NewMailbox("INBOX")
 DATE = datetime(2020, 5, 6, 7, 8, 9, tzinfo=UTC)
 
 
+# Covers U3 of docs/develop/test-cases.md.
 class RecoveriesContract(StoreContract):
     """Deleted messages and mailboxes can be restored."""
 

@@ -86,6 +86,7 @@ class SeenContract(StoreContract):
 
     # ------------------------------------------------------------ flags
 
+    # Covers P7 of docs/develop/test-cases.md.
     async def test_per_user_seen_flag_is_invisible_to_the_owner_and_other_users(self) -> None:
         await self.fill(3, self.work)
         stored = await self.store_as_reader([1, 3])
@@ -334,6 +335,7 @@ class SeenContract(StoreContract):
             self.assertEqual(await self.list_seen_uids(self.bob, "Done"), [*had[0], target[1]])
             self.assertEqual(await self.list_seen_uids(None, "Done"), [*had[1], target[0]])
 
+    # Covers P7 of docs/develop/test-cases.md.
     async def test_copy_between_shared_mailboxes_drops_the_seen_flag_of_the_owner(self) -> None:
         carols = (await self.store.mailboxes.find(self.carol, "INBOX")).id
         uids = await self.fill(2, self.work, flags=SEEN)

@@ -54,6 +54,7 @@ class SharingContract(StoreContract):
         await self.give(BOB, "")
         self.assertEqual(await self.store.grants.read_acl_entries(self.work), [])
 
+    # Covers P7 of docs/develop/test-cases.md.
     async def test_negative_acl_rights_override_rights_granted_to_the_user_or_to_anyone(self) -> None:
         await self.give(BOB, "lrs")
         await self.give(ANYONE, "wi")
@@ -104,6 +105,7 @@ class SharingContract(StoreContract):
         with self.assertRaises(NoSuchAccount):
             await self.store.grants.delete_group(SALES)
 
+    # Covers P7 of docs/develop/test-cases.md.
     async def test_sharing_a_mailbox_with_a_user_of_another_domain_is_refused(self) -> None:
         stranger = await self.create_account("bob@example.net")
         await self.store.grants.create_group("$sales@example.net")
@@ -185,6 +187,7 @@ class SharingContract(StoreContract):
         with self.assertRaises(NoSuchMailbox):
             await self.store.grants.change_rights(MailboxId(10**9), BOB, RightsEdit.ADD, ALL_RIGHTS, negative=False)
 
+    # Covers P7 of docs/develop/test-cases.md.
     async def test_mailboxes_of_a_deleted_account_are_no_longer_shared(self) -> None:
         await self.give(BOB, "lr")
         await self.store.accounts.set_status(self.account, AccountStatus.DELETED)

@@ -20,6 +20,7 @@ LINK = ProviderLink(LinkPurpose.SINGLE_SIGN_ON, "https://one.example", "Ünd '\\
 DOMAIN = ADDRESS.partition("@")[2]
 
 
+# Covers P9 of docs/develop/test-cases.md.
 class SignInsContract(StoreContract):
     """One generation of each account stands for all its sign-ins."""
 

@@ -19,6 +19,7 @@ class ImapInMemoryTests(unittest.TestCase):
         await run_in_memory("imap", dialog, piece=self.piece)
 
 
+# Covers T4 of docs/develop/test-cases.md.
 @long_test
 class ImapOctetByOctetTests(ImapInMemoryTests):
     """The same dialogs in one-octet segments: no response depends on the segmentation (case T4)."""

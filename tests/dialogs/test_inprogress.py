@@ -118,6 +118,7 @@ class InProgressTests(unittest.TestCase):
         self.world.advance(10)
         self.assertEqual(client.rest(), b"")
 
+    # Covers L10 of docs/develop/test-cases.md.
     async def test_imap_search_fails_after_the_command_timeout_and_the_session_stays_usable(self) -> None:
         client = await self.begin()
         services = self.world.factory.services  # type: ignore[union-attr]
@@ -163,6 +164,7 @@ class InProgressTests(unittest.TestCase):
                 client._turn()
             self.assertEqual((await self.until(client, b"c "))[:-1], [answer])
 
+    # Covers L10 of docs/develop/test-cases.md.
     async def test_imap_fetch_does_not_time_out_while_the_client_reads_slowly(self) -> None:
         client = await self.begin()
         self.world.factory.services.command_timeout = 10.0  # type: ignore[union-attr]

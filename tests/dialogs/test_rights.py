@@ -132,7 +132,7 @@ class RightsTests(unittest.TestCase):
                     self.assertEqual(answer, missing, where)
                     self.assertRegex(answer, r"t NO \[(NONEXISTENT|TRYCREATE)\]", where)
 
-    # Covers P7 of docs/develop/test-cases.md.
+    # Covers P7, Z1 of docs/develop/test-cases.md.
     async def test_forbidden_mailbox_is_indistinguishable_from_a_missing_mailbox(self) -> None:
         answers = []
         for name in (BOX, NONE):

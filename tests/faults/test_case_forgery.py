@@ -57,6 +57,7 @@ beyond the limit: 451
 """
 
 
+# Covers P12 of docs/develop/test-cases.md.
 @long_test
 class ForgeryTests(BareHostTestCase):
     maxDiff = None

@@ -19,6 +19,7 @@ from tests.support.long import long_test
 CANCEL = "SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
 
 
+# Covers P1 of docs/develop/test-cases.md.
 class StandbyAwayTests(DatabaseFaultCase):
     """A primary that waits for a synchronous standby which never connects."""
 

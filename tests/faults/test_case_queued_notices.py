@@ -39,6 +39,7 @@ def start_servers() -> tuple[Server, Server]:
     return primary, standby
 
 
+# Covers P11 of docs/develop/test-cases.md.
 class QueuedNoticeTests(unittest.TestCase):
     """An account with four mailboxes of one message each, and a second node that listens."""
 

@@ -20,6 +20,7 @@ WRITES = (
 )
 
 
+# Covers P8 of docs/develop/test-cases.md.
 class ReadOnlyTests(DatabaseFaultCase):
     """PostgreSQL with default_transaction_read_only, as managed services set it."""
 

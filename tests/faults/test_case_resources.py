@@ -179,6 +179,7 @@ class NoMemoryTests(unittest.TestCase):
         return answer.ok
 
 
+# Covers P8 of docs/develop/test-cases.md.
 @long_test
 class ClockTests(unittest.TestCase):
     """A server whose clock is set while it works."""

@@ -29,6 +29,7 @@ FAULTS_TIMEOUT = 120.0
 TESTED_POINTS = ("committed", "transferred", "uploading", "placed")
 
 
+# Covers P17, D10 of docs/develop/test-cases.md.
 class KillTests(unittest.TestCase):
     """The processes of a real server are killed."""
 
@@ -82,7 +83,7 @@ class KillTests(unittest.TestCase):
         await self.run_kills(run, [*plans, KillPlan(len(plans), "network", "at random", 0.2, 0)])
         self.assertEqual(sorted(run.summary.reached_points), sorted(TESTED_POINTS), run.summary.missed_points)
 
-    # Covers P8 of docs/develop/test-cases.md.
+    # Covers P8, U1 of docs/develop/test-cases.md.
     @long_test
     async def test_worker_that_is_killed_is_replaced_and_the_server_goes_on(self) -> None:
         run = self.make_run(42, workers=2)

@@ -19,6 +19,7 @@ SEED = int(os.environ.get("SORA_MODEL_SEED", "11"))
 ACTION_COUNT = 80
 
 
+# Covers V1 of docs/develop/test-cases.md.
 class WorkersTests(DatabaseTests):
     """The workers share only the database, as two processes do."""
 

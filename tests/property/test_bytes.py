@@ -13,6 +13,7 @@ APPENDED = 220
 DELIVERED = 120
 
 
+# Covers P4 of docs/develop/test-cases.md.
 class BytesTests(unittest.TestCase):
     """Over transports in memory; `tests.integration.servers.test_case_bytes` does the same over TCP."""
 

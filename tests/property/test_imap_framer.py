@@ -71,6 +71,7 @@ def frame(chunks: list[bytes]) -> list[Event]:
     return seen
 
 
+# Covers T4 of docs/develop/test-cases.md.
 class ChunkingTests(unittest.SynchronousTestCase):
     @check_property(100, stream=STREAMS, cuts=st.lists(st.integers(min_value=1, max_value=9000), max_size=20))
     def test_imap_parser_gives_the_same_events_however_the_input_is_split(self, stream: bytes, cuts: list[int]) -> None:

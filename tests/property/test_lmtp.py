@@ -59,6 +59,7 @@ def run_core(chunks: list[bytes]) -> list[object]:
     return [one for one in said if one != b""]
 
 
+# Covers T4 of docs/develop/test-cases.md.
 class ChunkingTests(SynchronousTestCase):
     @check_property(100, _STREAM, st.lists(st.integers(1, 40), max_size=30))
     @example(_START + b"a\r\n.\r\nQUIT\r\n", [1] * 100)

@@ -167,6 +167,7 @@ class ViewFollower:
             assert view.keywords(uid) == ((f"k{self.flags[uid]}",) if self.flags[uid] & 16 else ())
 
 
+# Covers P3 of docs/develop/test-cases.md.
 class ViewModelTests(unittest.SynchronousTestCase):
     @check_property(100, st.integers(0, 6), ACTIONS, MANY)
     def test_two_imap_sessions_agree_with_a_reference_model_of_the_mailbox(self, count, actions, many):

@@ -44,16 +44,18 @@ def listed(text: str) -> dict[str, str]:
 
 
 def list_covered_cases() -> set[str]:
-    """Return the promises and cases that the comments above tests name."""
-    texts = (path.read_text() for path in (ROOT / "tests").rglob("*.py"))
+    """Return the promises and cases that the comments above tests and in dialogs name."""
+    texts = (path.read_text() for path in (*ROOT.glob("tests/**/*.py"), *ROOT.glob("tests/dialogs/**/*.txt")))
     return {name for text in texts for names in COVERED.findall(text) for name in names.split(", ")}
 
 
 class PromisesTests(unittest.SynchronousTestCase):
     """docs/reference/guarantees.md, and docs/develop/test-cases.md with the tests."""
 
-    def test_every_test_cited_for_a_documented_guarantee_exists(self) -> None:
-        self.assertEqual(missing(PAGE.read_text()), [])
+    def test_every_case_that_a_guarantee_cites_is_described(self) -> None:
+        promises, cases = PAGE.read_text().split("\n## Cases\n")
+        cited = set(re.findall(r"\b[A-Z]\d+\b", promises)) - set(PROMISES)
+        self.assertEqual(cited - listed(cases).keys(), set())
 
     def test_docs_check_detects_a_reference_to_a_missing_test(self) -> None:
         here = "tests/unit/test_promises.py"
@@ -69,9 +71,7 @@ class PromisesTests(unittest.SynchronousTestCase):
         self.assertEqual(tuple(re.findall(r"(?m)^## (P\d+)\. ", PROMISES_PAGE.read_text())), PROMISES)
         self.assertEqual(tuple(promises), PROMISES)
         self.assertEqual(set(CASES) - cases.keys(), set())
-        found = list_covered_cases()
-        for name, text in (*promises.items(), *cases.items()):
-            self.assertTrue(name in found or NAMED.search(text), name)
+        self.assertEqual(list_covered_cases(), {*promises, *cases})
 
     def test_every_protocol_test_script_begins_with_a_description(self) -> None:
         dialogs = sorted((ROOT / "tests" / "dialogs").rglob("*.txt"))

@@ -9,6 +9,7 @@ from tests.support.long import long_test
 from tests.support.programs import CHECKOUT
 
 
+# Covers V1 of docs/develop/test-cases.md.
 @long_test
 class LateAnswerTests(unittest.SynchronousTestCase):
     def assert_clients_agree(self, *arguments: str) -> None:

@@ -24,6 +24,7 @@ class AdminTests(AdminCase):
         self.config.write_text(text)
         self.assertIn("its stores can be reached", await self.admin("config", "check", "--connect"))
 
+    # Covers A3 of docs/develop/test-cases.md.
     async def test_cli_can_manage_an_account_from_creation_to_deletion(self) -> None:
         self.assertEqual(
             await self.admin("accounts", "create", "--email", USER, "--password", "pass"), f"created {USER}\n"
@@ -66,6 +67,7 @@ class AdminTests(AdminCase):
         await self.admin("check", code=2)
         await self.admin("config", "check", code=2)
 
+    # Covers D14 of docs/develop/test-cases.md.
     @long_test
     async def test_storage_check_reports_a_wrong_message_count_and_an_orphaned_object(self) -> None:
         await self.admin("accounts", "create", "--email", USER, "--password", "pass")

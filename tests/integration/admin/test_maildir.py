@@ -495,6 +495,7 @@ class PublicNamespaceTests(MaildirCase):
         self.assertIn("it is an mdbox or sdbox, which only Dovecot can read", report.problems[0])
 
 
+# Covers U4 of docs/develop/test-cases.md.
 class BadInputTests(MaildirCase):
     """A bad input is reported and does not prevent the import of the rest."""
 

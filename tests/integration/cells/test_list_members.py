@@ -33,6 +33,7 @@ async def run_here(function: Any, *arguments: Any) -> Any:
     return function(*arguments)
 
 
+# Covers P13 of docs/develop/test-cases.md.
 class ListMemberTests(MoveTestCase):
     """The list is in the cell `one`, and there is no relay."""
 

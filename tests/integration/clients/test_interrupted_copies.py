@@ -59,6 +59,7 @@ def read_mail(client: BlockingImapClient) -> dict[str, object]:
     return mail
 
 
+# Covers P16 of docs/develop/test-cases.md.
 @long_test
 class InterruptedCopyTests(SynchronousTestCase):
     """Ann moves, and shares a folder with Bob."""

@@ -36,6 +36,7 @@ class MbsyncTests(ClientTestCase):
         self.assertEqual(near, far)
         return far
 
+    # Covers P4 of docs/develop/test-cases.md.
     def test_mbsync_synchronizes_messages_and_their_flags_in_both_directions(self) -> None:
         wanted = messages_wanted(40)
         half = wanted // 2

@@ -23,6 +23,7 @@ from tests.support.needs import require
 from tests.support.programs import run
 
 
+# Covers U4 of docs/develop/test-cases.md.
 class LiveMoveTests(MovingTests):
     """Migrations while the user is active."""
 
@@ -85,6 +86,7 @@ poll {host} service {pop3} protocol POP3 uidl auth password
 KEEPER = '#!/bin/sh\nexec cat > "$(mktemp {folder}/kept/XXXXXXXX)"\n'
 
 
+# Covers U4 of docs/develop/test-cases.md.
 class ProgramTests(MovingTests):
     """Client programs keep their state across a migration and fetch nothing twice."""
 

@@ -36,6 +36,7 @@ class PostfixTests(ClientTestCase):
         self.addCleanup(self.postfix.stop)
         self.postfix.start()
 
+    # Covers P2 of docs/develop/test-cases.md.
     @long_test
     def test_every_message_of_a_postfix_load_test_is_delivered_exactly_once(self) -> None:
         wanted = messages_wanted(50)
@@ -54,6 +55,7 @@ class PostfixTests(ClientTestCase):
         self.assertEqual([one.uid for one in found], list(range(1, wanted + 1)))
         self.assertEqual(self.postfix.outcomes("deferred") + self.postfix.outcomes("bounced"), [])
 
+    # Covers P4 of docs/develop/test-cases.md.
     def test_messages_arrive_unchanged_through_postfix(self) -> None:
         sent = corpus.messages(messages_wanted(21))
         with smtplib.SMTP("127.0.0.1", self.postfix.port) as client:

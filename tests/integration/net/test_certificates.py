@@ -164,6 +164,7 @@ class CertificatesTests(unittest.TestCase):
         await aio.gather([aio.start(self.node(name).order_due_certificates()) for name in ("one", "two", "three")])
         self.assertEqual(self.authority.given, [NAME])
 
+    # Covers T6 of docs/develop/test-cases.md.
     @long_test
     async def test_second_node_finishes_an_interrupted_acme_order(self) -> None:
         await self.node().order_due_certificates()

@@ -30,6 +30,7 @@ def fetch_certificate(port: int, name: str) -> x509.Certificate:
     return x509.load_der_x509_certificate(found)
 
 
+# Covers T6 of docs/develop/test-cases.md.
 class ServedCertificatesTests(ServiceTests):
     """End-to-end tests from the order to the TLS handshake."""
 

@@ -419,6 +419,7 @@ class TlsContract(TransportContract):
                 self.until(lambda: ended.reason is not None)  # noqa: B023
             self.assertEqual(ended.received, b"")
 
+    # Covers T6 of docs/develop/test-cases.md.
     def test_tls_1_1_is_refused(self) -> None:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False

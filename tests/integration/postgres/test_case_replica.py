@@ -29,6 +29,7 @@ DATES = FetchWant.INTERNAL_DATE | FetchWant.SAVE_DATE
 ALL = FetchWant.SIZE | DATES | FetchWant.ENVELOPE | FetchWant.HEADER | FetchWant.BODY_REF
 
 
+# Covers P3 of docs/develop/test-cases.md.
 class LaggingStandbyTests(DatabaseTests):
     """A store whose read endpoint is frozen at three messages."""
 

@@ -27,6 +27,7 @@ ADDRESS = "anna@example.org"
 _ACTOR = Actor(None, "", "", "")
 
 
+# Covers P11 of docs/develop/test-cases.md.
 class CachedReadTests(DatabaseTests):
     """`self.store` reads, while another process of the node makes changes."""
 

@@ -22,6 +22,7 @@ from tests.contract.mail import new_message
 from tests.integration.database import DatabaseTests
 
 
+# Covers P11 of docs/develop/test-cases.md.
 class ForwardedFeedTests(DatabaseTests):
     """`self.store` belongs to another node; two more stores are processes of one server."""
 

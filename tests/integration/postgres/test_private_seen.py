@@ -107,6 +107,7 @@ class PrivateSeenTests(DatabaseTests):
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
 
+# Covers P7 of docs/develop/test-cases.md.
 class TwoServersTests(ServiceTests):
     """`shared_mailboxes.seen_per_user` as an operator sets it, on two servers of one database."""
 

@@ -16,6 +16,7 @@ MESSAGES = 30
 DAY = 86_400.0
 
 
+# Covers P5 of docs/develop/test-cases.md.
 class ConcurrentRestoreTests(PostgresStoreSetup, unittest.TestCase):
     """Concurrent operations, repeated for several rounds."""
 

@@ -114,6 +114,7 @@ class BodyTests(ServiceTests):
         """Return the files of the directory object store."""
         return [path for path in (self.state / "objects" / "objects").rglob("*") if path.is_file()]
 
+    # Covers D4 of docs/develop/test-cases.md.
     async def test_large_message_is_in_the_object_store_before_it_is_acknowledged(self) -> None:
         text = self.text().replace("[uploader]", "[uploader]\nenabled = false")
         _, answers = await self.start(text)
@@ -139,6 +140,7 @@ class BodyTests(ServiceTests):
         self.assertEqual(await in_thread(answers.inbox), sent)
         self.assertEqual(read_value(metrics.READ_OBJECT) - before, len(sent))
 
+    # Covers P8 of docs/develop/test-cases.md.
     @long_test
     async def test_mail_stays_readable_after_cache_directory_is_deleted(self) -> None:
         _, answers = await self.serve("[local_cache]\nmemory = 0\n")
@@ -216,6 +218,7 @@ class LifecycleTests(ServiceTests):
         )
         await self.until(lambda: self.sql(question) == [(left,)])
 
+    # Covers P3 of docs/develop/test-cases.md.
     @long_test
     async def test_messages_and_their_flags_are_unchanged_after_the_service_restarts(self) -> None:
         def read_inbox_state() -> Any:
@@ -239,6 +242,7 @@ class LifecycleTests(ServiceTests):
         self.assertEqual(await in_thread(read_inbox_state), before)
         self.assertFalse((self.state / "demo-password").exists())
 
+    # Covers P8 of docs/develop/test-cases.md.
     @long_test
     async def test_clients_are_notified_of_deliveries_on_another_server(self) -> None:
         shared = f'[storage]\nobjects = "{self.state}/shared"\n'
@@ -265,6 +269,7 @@ class LifecycleTests(ServiceTests):
         with self.assertRaises(DatabaseUnavailable):
             await self.start(text)
 
+    # Covers D13 of docs/develop/test-cases.md.
     async def test_server_refuses_to_start_if_fsync_is_off_in_postgresql(self) -> None:
         with self.assertRaises(ConfigurationInvalid) as caught:
             await self.start(self.text().replace("allow_unsafe = true", ""))

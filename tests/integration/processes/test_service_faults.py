@@ -14,6 +14,7 @@ from tests.integration.serving import ANNA, PASSWORD_HASH, RunningServer, Servic
 from tests.support.long import long_test
 
 
+# Covers P8 of docs/develop/test-cases.md.
 class DatabaseLossTests(ServiceTests):
     """On a PostgreSQL of its own, which the test ends as it likes."""
 
@@ -81,6 +82,7 @@ class DatabaseLossTests(ServiceTests):
         await sora.stopService()
         self.assertRegex((await in_thread(idler.rest))[-1].decode(), r"\* BYE ")
 
+    # Covers P1 of docs/develop/test-cases.md.
     @long_test
     async def test_delivery_during_a_database_crash_is_either_stored_or_gets_4xx(self) -> None:
         _, answers = await self.serve()

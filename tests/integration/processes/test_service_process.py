@@ -60,6 +60,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         self.assertIn(stop_sora(process), (0, -signal.SIGTERM))
         self.assertNotIn("Traceback", self.log.read_text())
 
+    # Covers P1 of docs/develop/test-cases.md.
     @long_test
     def test_killed_server_restarts_with_all_acknowledged_mail(self) -> None:
         make_state(self.state)
@@ -114,6 +115,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         self.assertIn(DEMO, run_admin("accounts", "list"))
         self.assertIsNone(find_running_server(self.state))
 
+    # Covers P8 of docs/develop/test-cases.md.
     @long_test
     def test_server_recovers_after_embedded_postgresql_is_killed(self) -> None:
         make_state(self.state)

@@ -157,6 +157,7 @@ class SharedServerTests(WorkerTests):
         while not (line := idler.readline()).endswith(b" EXISTS\r\n"):
             self.assertTrue(line, "the server hung up")
 
+    # Covers P11 of docs/develop/test-cases.md.
     @long_test
     def test_imap_noop_reports_a_flag_change_made_through_another_worker(self) -> None:
         one, other = self.client_in(self.process, "0"), self.client_in(self.process, "1")
@@ -171,6 +172,7 @@ class SharedServerTests(WorkerTests):
             other.noop()
             self.assertIn(b"Seen" if number % 2 else b"FLAGS", other.response("FETCH")[1][0], number)
 
+    # Covers P11 of docs/develop/test-cases.md.
     @long_test
     def test_imap_fetch_and_search_see_a_flag_change_made_through_another_worker(self) -> None:
         one, other = self.client_in(self.process, "0"), self.client_in(self.process, "1")
@@ -332,7 +334,9 @@ class ConnectionBudgetTests(WorkerTests):
         self.assertEqual(set(children(process.pid)), {"0", "1", "jobs"})
 
 
+# Covers P8 of docs/develop/test-cases.md.
 class CrashTests(WorkerTests):
+    # Covers P1 of docs/develop/test-cases.md.
     @long_test
     def test_killed_worker_loses_no_acknowledged_mail(self) -> None:
         process = self.serve()
@@ -448,7 +452,9 @@ class TemplateTests(WorkerTests):
         self.assertEqual(len(templates(process.pid)), 1)
 
 
+# Covers P8 of docs/develop/test-cases.md.
 class RestartTests(WorkerTests):
+    # Covers U1 of docs/develop/test-cases.md.
     @long_test
     def test_rolling_restart_under_load_drops_no_delivery(self) -> None:
         process = self.serve()
@@ -465,6 +471,7 @@ class RestartTests(WorkerTests):
         self.assertFalse(set(after.values()) & set(before.values()))
         self.assertFalse(any(map(exists, before.values())))
 
+    # Covers U1 of docs/develop/test-cases.md.
     @long_test
     def test_sighup_applies_reloadable_settings_without_closing_connections(self) -> None:
         process = self.serve()
@@ -543,8 +550,10 @@ class LogTests(WorkerTests):
         self.until(silent)
 
 
+# Covers P8 of docs/develop/test-cases.md.
 @long_test
 class StopTests(WorkerTests):
+    # Covers U1 of docs/develop/test-cases.md.
     def test_server_shutdown_refuses_new_clients_but_finishes_a_running_delivery(self) -> None:
         process = self.serve()
         left = children(process.pid).values()
@@ -566,6 +575,7 @@ class StopTests(WorkerTests):
         self.serve()
         self.assertEqual(self.subjects(), ["last"])
 
+    # Covers U1 of docs/develop/test-cases.md.
     def test_second_termination_signal_stops_the_server_immediately(self) -> None:
         process = self.serve()
         left = children(process.pid).values()

@@ -70,6 +70,7 @@ class FenceCase(InstallationCase):
             await collector.step()
 
 
+# Covers P14 of docs/develop/test-cases.md.
 class CopyTests(FenceCase):
     async def test_copy_that_has_the_newest_segment_goes_on(self) -> None:
         await self.use_database(await self.copy_database())
@@ -201,6 +202,7 @@ class HeldCall(NamedTuple):
     answer: "Deferred[None]"
 
 
+# Covers P14 of docs/develop/test-cases.md.
 class SimultaneousWriterTests(FenceCase):
     """Two copies of a database have both found that they are the writer, and each is about to store a segment."""
 
@@ -270,6 +272,7 @@ class SimultaneousWriterTests(FenceCase):
         self.assertEqual(await self.list_new_segments(), {position})
 
 
+# Covers P14 of docs/develop/test-cases.md.
 class AbsentObjectStoreTests(FenceCase):
     async def test_usual_start_needs_no_object_store(self) -> None:
         self.break_objects()
@@ -349,6 +352,7 @@ class AbsentObjectStoreTests(FenceCase):
         await self.check_without_objects(NothingKept(["start the server once"]))
 
 
+# Covers P14 of docs/develop/test-cases.md.
 class FirstSegmentTests(FenceCase):
     begins_journal = False
 
@@ -370,6 +374,7 @@ class FirstSegmentTests(FenceCase):
         self.assertEqual(await self.list_keys(names.JOURNAL_PREFIX), await self.list_keys(names.SIGNS_PREFIX))
 
 
+# Covers P14 of docs/develop/test-cases.md.
 class CollectorTests(FenceCase):
     async def delete_uploaded_message(self) -> None:
         await self.deliver("deleted", is_uploaded=True)
@@ -404,6 +409,7 @@ class CollectorTests(FenceCase):
         self.assertFalse(await self.make_watch(needs_journal=False).permit_deletion())
 
 
+# Covers P14 of docs/develop/test-cases.md.
 @long_test
 class ReplayTests(FenceCase):
     def read_rows(self) -> dict[str, list[Any]]:
@@ -468,6 +474,7 @@ class ReplayTests(FenceCase):
         self.assertEqual(self.read_rows(), rows)
 
 
+# Covers P14 of docs/develop/test-cases.md.
 class FailOverTests(FenceCase):
     """A running session has changed the inbox in the standby, so the segments cannot be replayed."""
 

@@ -30,6 +30,7 @@ from tests.integration.recovery.installation import BACKUP_KEY, HASH, SEALING_KE
 from tests.support.long import long_test
 
 
+# Covers P15 of docs/develop/test-cases.md.
 class LostHostTests(FollowingCase):
     @long_test
     async def test_lost_host_comes_back_with_the_changes_after_the_backup(self) -> None:
@@ -48,6 +49,7 @@ class LostHostTests(FollowingCase):
         self.assertTrue((await self.read_progress()).is_current)
 
 
+# Covers P15 of docs/develop/test-cases.md.
 @long_test
 class SealedLostHostTests(LostHostTests):
     settings = BACKUP_KEY + SEALING_KEY
@@ -73,6 +75,7 @@ class SealedLostHostTests(LostHostTests):
         self.assert_mail("ann inbox old", "ann inbox readable")
 
 
+# Covers P15 of docs/develop/test-cases.md.
 @long_test
 class KilledServerTests(FollowingCase):
     """The last signs of life promise further ones. No mail may be accepted while only the place is still watched."""
@@ -118,6 +121,7 @@ class KilledServerTests(FollowingCase):
         await self.assert_copied_without_watching(job)
 
 
+# Covers P15 of docs/develop/test-cases.md.
 class RestoreFromPlaceTests(FollowingCase):
     @long_test
     async def test_earlier_moment_on_a_new_host_keeps_the_later_mail_that_only_the_place_has(self) -> None:
@@ -220,6 +224,7 @@ class RestoreFromPlaceTests(FollowingCase):
         self.assertEqual(await self.store.stuck_items.summarize(), [])
 
 
+# Covers P15 of docs/develop/test-cases.md.
 @long_test
 class FormerHostTests(FollowingCase):
     """A successor has taken the place over, and has got the message `there`. The former host is back."""
@@ -257,6 +262,7 @@ class FormerHostTests(FollowingCase):
         self.assert_mail("ann inbox old", "ann inbox there", "ann inbox here")
 
 
+# Covers P15 of docs/develop/test-cases.md.
 class FollowerTests(FollowingCase):
     @long_test
     async def test_segment_reaches_the_place_only_after_its_bodies(self) -> None:
@@ -425,6 +431,7 @@ class FollowerTests(FollowingCase):
             await job.step()
 
 
+# Covers P15 of docs/develop/test-cases.md.
 class FollowedExpiryTests(FollowingCase):
     def setUp(self) -> Any:
         self.patch(expiry, "_CLOCK_DIFFERENCE_MAX", 0.0)
@@ -468,6 +475,7 @@ class FollowedExpiryTests(FollowingCase):
         self.assertEqual(await self.list_copies(), JournalListing({}, {}))
 
 
+# Covers P15 of docs/develop/test-cases.md.
 @long_test
 class CopiedJournalCheckTests(FollowingCase):
     """The place has three segments with parts, which two backups have seen."""

@@ -76,6 +76,7 @@ class JournalCase(InstallationCase):
         return sum(one.after is None for one in (await self.list_journal()).segments.values())
 
 
+# Covers P14 of docs/develop/test-cases.md.
 class ExactnessTests(JournalCase):
     @long_test
     async def test_base_and_segments_equal_the_tables_after_each_kind_of_change(self) -> None:

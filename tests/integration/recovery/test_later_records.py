@@ -19,6 +19,7 @@ def make_event(action: str, address: str = ANN) -> AuditEvent:
     return AuditEvent(at=datetime.now(UTC), action=action, who="root", protocol="admin", email=address)
 
 
+# Covers P14 of docs/develop/test-cases.md.
 @long_test
 class LaterRecordTests(InstallationCase):
     async def leave_records(self, subject: str, address: str = ANN) -> None:

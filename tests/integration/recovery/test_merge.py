@@ -38,6 +38,7 @@ class MergeCase(InstallationCase):
         await self.store.grants.change_rights(mailbox.id, BOB, RightsEdit.REPLACE, parse_rights("lr"), negative=False)
 
 
+# Covers P13 of docs/develop/test-cases.md.
 class LaterMailTests(MergeCase):
     @long_test
     async def test_later_private_mailbox_is_not_merged_into_a_shared_one_of_its_name(self) -> None:
@@ -186,6 +187,7 @@ class LaterMailTests(MergeCase):
         self.assertEqual((total.problems, total.messages), ([], 1))
 
 
+# Covers P13 of docs/develop/test-cases.md.
 class ImportedMailboxTests(MergeCase):
     """The shared mailbox Team and the private one Work have the UIDVALIDITY of INBOX, as imported ones may."""
 
@@ -226,6 +228,7 @@ class ImportedMailboxTests(MergeCase):
         self.assert_mail("ann inbox old", "ann team shared", "ann team (later) private")
 
 
+# Covers P13 of docs/develop/test-cases.md.
 class PassedAddressTests(MergeCase):
     async def create_holders(self) -> None:
         accounts = self.store.accounts
@@ -399,6 +402,7 @@ class PassedAddressTests(MergeCase):
         self.assertEqual(expected - set((await self.restore(replace=True)).warnings), set())
 
 
+# Covers P13 of docs/develop/test-cases.md.
 @long_test
 class EarlyAccountTests(MergeCase):
     """The operator creates accounts in a new database before the import."""

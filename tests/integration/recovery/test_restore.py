@@ -25,6 +25,7 @@ from tests.integration.recovery.installation import ANN, BOB, HASH, NOBODY, Inst
 from tests.support.long import long_test
 
 
+# Covers P14 of docs/develop/test-cases.md.
 class LostDatabaseTests(InstallationCase):
     async def test_empty_database_gets_the_last_point_and_reuses_no_uid_or_modseq(self) -> None:
         await self.back_up()

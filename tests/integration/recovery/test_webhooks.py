@@ -31,6 +31,7 @@ class EventCase(InstallationCase):
               FROM webhook_events AS e ORDER BY at""")
 
 
+# Covers P17 of docs/develop/test-cases.md.
 @long_test
 class RestoredEventTests(EventCase):
     async def test_journal_has_neither_url_nor_secret_in_the_clear(self) -> None:
@@ -99,6 +100,7 @@ class RestoredEventTests(EventCase):
         self.assertIn("this database sends nothing", await self.run_command("webhooks", "test", "crm", code=1))
 
 
+# Covers P17 of docs/develop/test-cases.md.
 @long_test
 class KeylessEventTests(EventCase):
     settings = ""

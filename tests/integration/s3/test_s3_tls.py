@@ -57,6 +57,7 @@ class TlsTests(unittest.TestCase):
         await store.put("a", b"data")
         self.assertEqual(await store.get("a"), b"data")
 
+    # Covers T2 of docs/develop/test-cases.md.
     async def test_s3_client_refuses_a_certificate_from_an_unknown_authority(self) -> None:
         server = self.serve()
         with self.assertRaises(ObjectStoreUnavailable) as caught:
@@ -65,6 +66,7 @@ class TlsTests(unittest.TestCase):
         self.assertNotIsInstance(caught.exception, StoreInterrupted)
         self.assertEqual(server.s3.requests, [])
 
+    # Covers T2 of docs/develop/test-cases.md.
     async def test_s3_client_refuses_a_certificate_for_another_host_name(self) -> None:
         server = self.serve("other.example.org")
         with self.assertRaises(ObjectStoreUnavailable) as caught:

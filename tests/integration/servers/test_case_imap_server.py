@@ -87,7 +87,7 @@ class ImapServerTests(unittest.TestCase):
 
     # ------------------------------------------------------------ D9, P10
 
-    # Covers D9 of docs/develop/test-cases.md.
+    # Covers D9, U5 of docs/develop/test-cases.md.
     async def test_fetch_skips_unreadable_message_and_returns_the_others(self) -> None:
         world = await self.make_server()
         client = await bytes_kept.signed_in(world)

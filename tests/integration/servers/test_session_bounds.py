@@ -31,6 +31,7 @@ WAITING = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_databas
 OPEN = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND state ~ 'transaction'"
 
 
+# Covers L10 of docs/develop/test-cases.md.
 class CommandTimeTests(ServiceTests):
     """A command over PostgreSQL that has to wait for a lock."""
 

@@ -110,6 +110,7 @@ class DirectoryCase(ServiceTests):
         return str(await self.assertFailure(aio.start(work), DirectoryUnavailable))
 
 
+# Covers P18 of docs/develop/test-cases.md.
 class LdapDirectoryTests(DirectoryCase):
     """Each test has its own part of the tree."""
 
@@ -1010,6 +1011,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertIsNotNone(await self.sign_in(BEN, "new"))
 
 
+# Covers P18 of docs/develop/test-cases.md.
 class SqlDirectoryTests(DirectoryCase):
     """The documented query on tables like PostfixAdmin's."""
 
@@ -1080,6 +1082,7 @@ class SqlDirectoryTests(DirectoryCase):
         self.assertEqual(len(await self.users.client.find_by_addresses(["ж@example.org", "zoë@example.org"])), 1)
 
 
+# Covers P18 of docs/develop/test-cases.md.
 class OtherCellDirectoryTests(CellTests):
     """Postfix and verifying proxies sign in the accounts of all cells."""
 

@@ -47,6 +47,7 @@ def start_announcing_server(stack: ExitStack) -> tuple[Lab, int, WebhookSink]:
     return lab, api, sink
 
 
+# Covers P17 of docs/develop/test-cases.md.
 @long_test
 class AnnouncementTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:

@@ -77,6 +77,7 @@ class SignInTests(unittest.SynchronousTestCase):
         self.assertEqual(json.loads(content)[:3], ["failed", "ann@example.org", PEER])
         self.assertNotIn(b"sesame", content)
 
+    # Covers L13 of docs/develop/test-cases.md.
     def test_login_verified_by_one_worker_is_cached_for_the_other(self) -> None:
         hash = hash_password("sesame", cost=4)
         self.successResultOf(self.store.accounts.create("ann@example.org", hash, ()))

@@ -54,6 +54,7 @@ def describe(plan: GroupSyncPlan) -> dict[int | str, str]:
     return found
 
 
+# Covers P13 of docs/develop/test-cases.md.
 class GroupNameTests(unittest.SynchronousTestCase):
     def test_renamed_group_keeps_its_row_and_a_new_group_with_its_name_gets_another(self) -> None:
         plan = make_plan([make_row(1, "board", "a", "1")], ("old-board", "a", "1"), ("board", "b", "2"))
@@ -85,6 +86,7 @@ class GroupNameTests(unittest.SynchronousTestCase):
         self.assertEqual((describe(plan), len(plan.problems)), ({}, 3))
 
 
+# Covers P13 of docs/develop/test-cases.md.
 class UnlinkedGroupTests(unittest.SynchronousTestCase):
     """Groups of older programs, and those of a directory without ids."""
 
@@ -122,6 +124,7 @@ class UnlinkedGroupTests(unittest.SynchronousTestCase):
         self.assertEqual(describe(make_plan([make_row(1, "x", "", "1")])), {1: "x/local/"})
 
 
+# Covers P13 of docs/develop/test-cases.md.
 class MembershipBrakeTests(unittest.SynchronousTestCase):
     def test_large_group_is_not_emptied_without_force_but_others_lose_their_member(self) -> None:
         rows, entries = [make_row(1, "x", "a", "1234"), make_row(2, "y", "b", "56")], [("x", "a", ""), ("y", "b", "5")]
@@ -164,6 +167,7 @@ class MembershipBrakeTests(unittest.SynchronousTestCase):
         self.assertEqual(describe(make_plan([make_row(1, "x", "a", "12")], ("x", "a", "2"), undecided={1})), {})
 
 
+# Covers P13 of docs/develop/test-cases.md.
 class GroupInCellsTests(unittest.SynchronousTestCase):
     def test_each_cell_derives_the_same_permanent_id_from_the_id_and_not_from_the_name(self) -> None:
         entries = (("x", "a", "1"), ("y", "a", "2"), ("x", "b", "1"), ("x", "", "1"), ("x", "", "1"))

@@ -25,6 +25,7 @@ OF_ACCOUNTS = [reason for reason in OutgoingReason if reason not in (*TRAINING_R
 WRITTEN_BY_ACCOUNTS = [reason for reason in OF_ACCOUNTS if reason is not OutgoingReason.REDIRECT]
 
 
+# Covers P12 of docs/develop/test-cases.md.
 class QueuedMailTests(RelayTestCase):
     def send(self, reason: OutgoingReason, head: bytes = OWN, **given: Any) -> list[bytes]:
         """Queue a message, and return what the relay gets for its recipient."""
@@ -265,6 +266,7 @@ class SendingServiceTests(RelayTestCase):
         self.assertEqual(self.carrier.letters[-1].sender, "postmaster@mx.example.org")
 
 
+# Covers P12 of docs/develop/test-cases.md.
 class GateBypassTests(SynchronousTestCase):
     def test_only_approved_source_files_create_outgoing_mail_or_smtp_clients(self) -> None:
         allowed = {

@@ -17,6 +17,7 @@ from tests.cost.hostile_text import HostileText
 ANN = "ann@example.org"
 
 
+# Covers P12 of docs/develop/test-cases.md.
 class OriginatorTests(SynchronousTestCase):
     def test_author_address_is_extracted_from_unusually_formatted_from_headers(self) -> None:
         for value in (

@@ -55,6 +55,7 @@ class LineWorker(BufferedConnection[bytes]):
             self.work(self)
 
 
+# Covers P6 of docs/develop/test-cases.md.
 class TurnTests(unittest.SynchronousTestCase):
     """A reactor as a worker has it."""
 

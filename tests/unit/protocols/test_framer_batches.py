@@ -14,6 +14,7 @@ from sora.servers.proxy.stepped_proxy import SteppedFramer
 COUNT = 2 * FRAMED_EVENTS_MAX + 5
 
 
+# Covers P6 of docs/develop/test-cases.md.
 class FramerBatchTests(unittest.SynchronousTestCase):
     def assert_batches(self, make_framer, line):
         lines = [line % number for number in range(COUNT)]

@@ -28,6 +28,7 @@ MAIL = {
 }
 
 
+# Covers P18 of docs/develop/test-cases.md.
 class PartialRestoreTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.patch(mailbox_pairs, "PAGE", 2)

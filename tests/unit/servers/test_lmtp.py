@@ -97,6 +97,7 @@ class LmtpCase(SynchronousTestCase):
 
 
 class AdmissionTests(LmtpCase):
+    # Covers P6 of docs/develop/test-cases.md.
     def test_lmtp_admits_clients_from_private_networks_and_answers_554_to_others(self) -> None:
         for kind, host, welcome in (
             (IPv4Address, "127.0.0.1", True),
@@ -189,6 +190,7 @@ class TransactionTests(LmtpCase):
         self.talk(connection, b"LHLO c\r\nMAIL FROM:<> SMTPUTF8\r\nRCPT TO:<a@b.c>\r\nDATA\r\nx\r\n.\r\n")
         self.assertEqual(self.deliveries.delivered[0][0].protocol, "UTF8LMTP")
 
+    # Covers P10 of docs/develop/test-cases.md.
     def test_lmtp_answers_an_internal_error_with_421_and_closes_the_connection(self) -> None:
         async def bug(_: Any) -> Any:
             raise ZeroDivisionError
@@ -282,6 +284,7 @@ class LargeMessageTests(LmtpCase):
         self.assert_delivered()
 
 
+# Covers L1 of docs/develop/test-cases.md.
 class LimitTests(LmtpCase):
     """L1 for LMTP: limits on the memory and the time that a peer can use."""
 

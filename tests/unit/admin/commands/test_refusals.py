@@ -32,6 +32,7 @@ REFUSALS = {
 }
 
 
+# Covers P18 of docs/develop/test-cases.md.
 class RefusalTests(CliTestCase):
     def setUp(self) -> None:
         super().setUp()

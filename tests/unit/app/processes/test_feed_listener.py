@@ -42,6 +42,7 @@ class FakeProcess:
         self.feed.announce_own_change(mailbox, modseq)
 
 
+# Covers P11 of docs/develop/test-cases.md.
 class FeedForwardingTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         descriptor = create_page(watchers=4)

@@ -32,6 +32,7 @@ from tests.unit.mail.filtering.filing_case import ANN
 MAIL = b"From: bob@example.net\r\nTo: info@example.org\r\nSubject: Lunch?\r\n\r\ntext\r\n"
 
 
+# Covers P13 of docs/develop/test-cases.md.
 class ForwardingTests(ForwardingCase):
     def test_member_of_nested_mailing_lists_gets_only_one_copy(self) -> None:
         self.forward(TEAM, ANN, BOB, EVE)

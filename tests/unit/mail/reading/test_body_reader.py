@@ -278,6 +278,7 @@ class ReadFailureTests(ReaderCase):
         self.assertIsInstance(self.read(ref(2, b"two", staged=True))[2], BodyUnavailable)
         self.assertIsInstance(self.read(ref(3, b"three"))[3], BodyUnavailable)
 
+    # Covers P4 of docs/develop/test-cases.md.
     def test_body_with_wrong_hash_or_length_is_reported_as_corrupt_and_not_cached(self) -> None:
         self.objects.held = {"key/1": b"onE", "key/2": b"tw"}
         self.bodies.held[3] = b""

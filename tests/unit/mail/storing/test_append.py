@@ -35,6 +35,7 @@ class AppendTests(DeliverCase):
         self.assertEqual((body.data, body.size, body.scope), (SMALL, 1000, "domain/example.org"))
         self.assertEqual(self.objects.objects, {})
 
+    # Covers P1 of docs/develop/test-cases.md.
     def test_large_message_body_is_uploaded_directly_instead_of_being_staged_in_the_database(self) -> None:
         body = self.run_now(prepare_body(self.appender, LARGE, account=AccountId(7), address="a@example.org"))
         self.assertIsNone(body.data)
@@ -94,6 +95,7 @@ class AppendTests(DeliverCase):
             self.failureResultOf(self.append(LARGE), type(trouble))
             self.assertEqual(len(self.objects.objects), 1)
 
+    # Covers D5 of docs/develop/test-cases.md.
     def test_append_succeeds_if_the_message_was_stored_but_the_reply_to_the_commit_was_lost(self) -> None:
         """D5: the message is there, so the answer is its UID."""
         insert = self.messages.insert

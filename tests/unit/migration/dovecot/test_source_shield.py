@@ -15,6 +15,7 @@ IN_A_FILE = {"mail_attribute_dict": "file:%h/keys:lock=flock"}
 MAIL_USER = FileOwner(8, 8)
 
 
+# Covers P16 of docs/develop/test-cases.md.
 class SourceShieldTests(SynchronousTestCase):
     """The user's home has the file `keys`."""
 

@@ -173,6 +173,7 @@ LIMIT_CASES = {
 }
 
 
+# Covers L4 of docs/develop/test-cases.md.
 class ArgumentLimitTests(unittest.SynchronousTestCase):
     """One test for each entry of `LIMIT_CASES`."""
 
@@ -237,6 +238,7 @@ class FramerTests(unittest.SynchronousTestCase):
             self.assertIsInstance(event, ImapCommandRefused, command)
 
 
+# Covers A7 of docs/develop/test-cases.md.
 class SaslTests(unittest.SynchronousTestCase):
     """Case A7: what is bounded of a SASL response."""
 

@@ -17,6 +17,7 @@ def list_error_classes(root: type[errors.SoraError]) -> list[type[errors.SoraErr
     return [error for error in found if error.__module__ == errors.__name__]
 
 
+# Covers P10 of docs/develop/test-cases.md.
 class ResponseCodeTests(unittest.SynchronousTestCase):
     def test_every_error_class_has_an_imap_response_code(self) -> None:
         for error in list_error_classes(errors.SoraError):

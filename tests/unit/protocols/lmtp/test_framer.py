@@ -54,6 +54,7 @@ class LineTests(SynchronousTestCase):
         self.assertEqual(one.feed(b""), [LmtpLine(b"QUIT"), LmtpLine(b"NOOP")])
 
 
+# Covers T3 of docs/develop/test-cases.md.
 class EndOfDataTests(SynchronousTestCase):
     """T3: the end of data is CRLF.CRLF and nothing that looks like it."""
 

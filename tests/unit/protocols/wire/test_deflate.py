@@ -51,6 +51,7 @@ class DeflateTests(unittest.SynchronousTestCase):
                 found += take_all(unpacker)
             self.assertEqual(found, data)
 
+    # Covers L9 of docs/develop/test-cases.md.
     def test_decompression_returns_its_output_in_pieces_of_bounded_size(self) -> None:
         unpacker = InflateUnpacker()
         unpacker.add(packed(bytes(10_000_000)))
@@ -61,6 +62,7 @@ class DeflateTests(unittest.SynchronousTestCase):
             total += len(piece)
         self.assertEqual(total, 10_000_000)
 
+    # Covers L9 of docs/develop/test-cases.md.
     def test_decompression_bomb_is_stopped_at_the_size_limit(self) -> None:
         free = 1_000_000
         unpacker, sent, found = InflateUnpacker(free=free), 0, 0

@@ -59,6 +59,7 @@ def removal(number: int) -> bytes:
     return b"m" + struct.pack("!I", number) + f"{FIELD}\0\0".encode()
 
 
+# Covers P12 of docs/develop/test-cases.md.
 class MilterTests(MtaServerCase):
     def setUp(self) -> None:
         super().setUp()

@@ -235,6 +235,7 @@ class SegmentCacheTests(unittest.TestCase):
         cache = await self.open_cache(capacity=5000)
         self.assertEqual(cache.size, 0)
 
+    # Covers P8 of docs/develop/test-cases.md.
     @aio.returns_deferred
     async def test_disk_cache_stays_empty_if_its_directory_cannot_be_used(self) -> None:
         self.path.write_bytes(b"a file")

@@ -171,6 +171,7 @@ class _Connection:
         self.is_alive = False
 
 
+# Covers P11 of docs/develop/test-cases.md.
 class HeartbeatTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
