@@ -36,7 +36,7 @@ from tests.support.report import ProgressReporter
 QUICK_PACKAGES: Final = (
     *(f"tests.unit.{name}" for name in ("core", "config", "mime", "protocols", "sieve", "net", "servers.imap")),
     *(f"tests.unit.{name}" for name in ("auth", "mail", "jobs", "storage")),
-    "tests.contract.test_postgres_store",
+    "tests.contract.store",
 )
 """Packages whose tests start no server except PostgreSQL."""
 EXTRA_WORKERS: Final = 1

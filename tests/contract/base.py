@@ -1,7 +1,7 @@
 """The base class of all contract suites: a new store with one account, and methods that act on it.
 
-A test class of `test_postgres_store.py` inherits from a suite, from a class that makes the store, and from trial's
-`TestCase`. The suites use only the interfaces, and wait for each answer.
+The test cases of `store_cases.py` make the store. A suite that runs on several stores inherits only from this class,
+uses only the interfaces, and waits for each answer.
 """
 
 from collections.abc import Sequence

@@ -8,7 +8,7 @@ from sora.storage.interfaces.model import BodyRef
 from sora.storage.interfaces.objects import ObjectStore
 from tests.contract.mail import message, new_message
 from tests.contract.objects import ObjectStoreContract
-from tests.contract.store_setups import BlockingStoreSetup
+from tests.contract.store_cases import BlockingStoreCase
 from tests.support.memory_objects import MemoryObjects
 from tests.support.uncached_reader import UncachedBodyReader
 
@@ -26,7 +26,7 @@ class MemoryObjectsTests(ObjectStoreContract, unittest.TestCase):
                 await attempt()
 
 
-class PlainReaderTests(BlockingStoreSetup, unittest.TestCase):
+class PlainReaderTests(BlockingStoreCase):
     """A reader over staging and objects."""
 
     async def read(self, ref: BodyRef) -> bytes | Exception:

@@ -33,7 +33,7 @@ class RelatedTests(unittest.SynchronousTestCase):
     def test_files_that_no_test_imports_have_the_suite_of_their_folder(self) -> None:
         self.assertIn("tests.dialogs.test_imap_dialogs", self.find_tests("servers/imap/table.py"))
         self.assertIn(
-            "tests.contract.test_postgres_store", self.find_tests("storage/postgres/schema/functions/flags.sql")
+            "tests.contract.store.test_messages", self.find_tests("storage/postgres/schema/functions/flags.sql")
         )
 
     def test_changed_tests_dialogs_and_pages_have_the_tests_that_read_them(self) -> None:

@@ -1,7 +1,5 @@
 """A bulk expunge leaves one row, which gives readers the same answers as individual tombstones."""
 
-from twisted.trial import unittest
-
 from sora.core.flags import DELETED
 from sora.core.ids import ModSeq
 from sora.storage.interfaces.mail_store import MailStore
@@ -11,7 +9,7 @@ from tests.contract.bodies import BodiesContract
 from tests.contract.deleted_mail import DeletedMailContract
 from tests.contract.messages import MessagesContract
 from tests.contract.recovery import RecoveriesContract
-from tests.contract.store_setups import PostgresStoreSetup
+from tests.contract.store_cases import PostgresStoreCase
 from tests.integration.database import server
 
 MANY = 40
@@ -21,7 +19,7 @@ SET_BULK_MIN = (
 COUNT_ROWS = "SELECT (SELECT count(*) FROM burials), (SELECT count(*) FROM tombstones)"
 
 
-class BulkTombstonePostgres(PostgresStoreSetup):
+class BulkTombstoneCase(PostgresStoreCase):
     """A store that uses a bulk tombstone even for a single message."""
 
     async def make_store(self) -> MailStore:
@@ -32,23 +30,23 @@ class BulkTombstonePostgres(PostgresStoreSetup):
         return store
 
 
-class RecoveriesTests(BulkTombstonePostgres, RecoveriesContract, unittest.TestCase):
+class RecoveriesTests(RecoveriesContract, BulkTombstoneCase):
     """The messages can be restored."""
 
 
-class DeletedMailTests(BulkTombstonePostgres, DeletedMailContract, unittest.TestCase):
+class DeletedMailTests(DeletedMailContract, BulkTombstoneCase):
     """The messages can be viewed as deleted mail."""
 
 
-class BodiesTests(BulkTombstonePostgres, BodiesContract, unittest.TestCase):
+class BodiesTests(BodiesContract, BulkTombstoneCase):
     """The bodies are kept until the grace period ends."""
 
 
-class MessagesTests(BulkTombstonePostgres, MessagesContract, unittest.TestCase):
+class MessagesTests(MessagesContract, BulkTombstoneCase):
     """Other sessions see the messages vanish, and they are not delivered again."""
 
 
-class BulkExpungeTests(PostgresStoreSetup, unittest.TestCase):
+class BulkExpungeTests(PostgresStoreCase):
     """The conditions under which a bulk tombstone is written."""
 
     async def expunge(self) -> list[int]:

@@ -9,7 +9,6 @@ from sora.mime.description import VERSION
 from sora.storage.interfaces.model import Actor, NewMailbox, RecentChanges
 from sora.storage.interfaces.search_columns import UIDS_IN_PAGE, NumberColumn
 from sora.storage.postgres.store import PostgresStore
-from tests.contract.descriptions import OLD
 from tests.contract.mail import make_test_description, message, new_body, new_message
 from tests.integration.database import DatabaseTests
 from tests.support.long import long_test
@@ -40,7 +39,7 @@ class PackedSortKeyTests(DatabaseTests):
         self.actor = Actor(account, "alice@example.org", "imap", "1")
         self.inbox = (await self.store.mailboxes.find(account, "INBOX")).id
         for number in range(3):
-            body = new_body(message(f"Re: {number}"), version=OLD, references=("a@x", f"{number}@x")[:number])
+            body = new_body(message(f"Re: {number}"), version=VERSION - 1, references=("a@x", f"{number}@x")[:number])
             await self.store.messages.insert([new_message(self.inbox, body=body, flags=DELETED)])
         self.load_rows(COPIES, {"count": COUNT})
 

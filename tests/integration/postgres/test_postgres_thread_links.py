@@ -2,7 +2,7 @@
 
 from sora.mail.emails.thread_linking import ThreadLinker
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
-from tests.contract.thread_links import make_parsed_message
+from tests.contract.mail import make_parsed_message
 from tests.integration.database import DatabaseTests
 
 

@@ -1,14 +1,12 @@
 """Tests of restoring expunged messages during garbage collection and concurrent restores."""
 
-from twisted.trial import unittest
-
 from sora.aio import gather
 from sora.core.ids import BodyId
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.interfaces.recovery import ALL_EXPUNGED, ExpungedChoice
 from sora.storage.postgres.mail.deleted_mail import PostgresDeletedMail
 from sora.storage.postgres.sql_store import StoragePolicy
-from tests.contract.store_setups import PostgresStoreSetup
+from tests.contract.store_cases import PostgresStoreCase
 from tests.support.long import long_test
 
 ROUNDS = 12
@@ -17,7 +15,7 @@ DAY = 86_400.0
 
 
 # Covers P5 of docs/develop/test-cases.md.
-class ConcurrentRestoreTests(PostgresStoreSetup, unittest.TestCase):
+class ConcurrentRestoreTests(PostgresStoreCase):
     """Concurrent operations, repeated for several rounds."""
 
     async def expunge_new_messages(self) -> None:

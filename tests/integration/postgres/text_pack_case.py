@@ -9,7 +9,6 @@ from typing import Any
 import attrs
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred, fail, maybeDeferred
-from twisted.trial import unittest
 
 from sora.core import criteria as keys
 from sora.core import limits
@@ -28,7 +27,7 @@ from sora.storage.seal import KeyRing, SealedObjectStore
 from sora.storage.summaries import SummaryCodec
 from sora.storage.text_packs import TEXT_PACK_PREFIX
 from tests.contract.mail import new_body
-from tests.contract.store_setups import PostgresStoreSetup
+from tests.contract.store_cases import PostgresStoreCase
 from tests.integration.database import server
 
 TRACE = b"Return-Path: <bounce@example.net>\r\nDelivered-To: anna@example.org\r\n"
@@ -65,7 +64,7 @@ def make_numbered_mail(count: int, first: int = 0) -> list[bytes]:
     return [b"Subject: number %d\r\n\r\nsecret word%d.\r\n" % (n, n) for n in range(first, first + count)]
 
 
-class TextPackCase(PostgresStoreSetup, unittest.TestCase):
+class TextPackCase(PostgresStoreCase):
     """A store with an object store, a cache of texts, and the jobs that fill them."""
 
     store: PostgresStore

@@ -8,7 +8,7 @@ from twisted.trial import unittest
 from sora.aio import start
 from sora.mail.emails import thread_linking
 from sora.storage.interfaces.model import FetchWant, NewMailbox
-from tests.contract.thread_links import make_parsed_message
+from tests.contract.mail import make_parsed_message
 from tests.support.blocking_store import BlockingStore
 from tests.support.long import long_test
 

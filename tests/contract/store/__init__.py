@@ -1,0 +1,1 @@
+"""The tests of the store on PostgreSQL, with one module for each interface."""
