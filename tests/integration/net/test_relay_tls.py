@@ -1,8 +1,10 @@
 """Tests of the SMTP client over real TLS: STARTTLS, implicit TLS and certificate verification."""
 
+import tempfile
 from pathlib import Path
 from typing import Any
 
+import toml
 from twisted.internet import reactor
 from twisted.internet.protocol import Factory
 from twisted.internet.ssl import DefaultOpenSSLContextFactory
@@ -10,10 +12,15 @@ from twisted.internet.task import deferLater
 from twisted.protocols.basic import LineReceiver
 from twisted.trial.unittest import TestCase
 
-from sora.net.tls import ensure_self_signed
-from sora.relay.smtp import SmtpCarrier, SmtpServer, SmtpSettings
+from sora.app.wiring.relaying import make_carrier
+from sora.config.load import parse_configuration
+from sora.core.errors import ConfigurationInvalid
 from sora.storage.interfaces.carrier import CarrierUnreachable, OutgoingLetter
+from tests.unit.net.authorities import ROOT, Authority
 
+OTHER_ROOT = Authority("other root")
+CERTIFICATE = Authority("relay.example.org", ROOT, hosts=["localhost"])
+OTHER_CERTIFICATE = Authority("relay.example.net", ROOT, hosts=["relay.example.net"])
 CONTENT = b"Subject: x\r\n\r\n" + b"a line of text\r\n" * 20_000
 
 
@@ -47,47 +54,79 @@ class Relay(LineReceiver):
             self.sendLine(b"250 fine")
 
 
-class TlsTests(TestCase):
-    """A server with a certificate of its own."""
+class TlsCase(TestCase):
+    """Sends a message with the settings of `[relay]` to a server on loopback."""
+
+    uses_starttls: bool
 
     def setUp(self) -> None:
-        place = Path(self.mktemp())
-        place.mkdir(parents=True)
-        certificate, key = ensure_self_signed(place, "localhost")
-        self.ca = certificate.read_bytes()
-        self.context = DefaultOpenSSLContextFactory(str(key), str(certificate))
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.taken: list[bytes] = []
 
-    def listen(self, *, at_once: bool) -> SmtpServer:
+    def listen(self, certificate: Authority) -> int:
+        """Start a relay that shows a certificate, and return its port."""
+        (file := self.folder / "relay.pem").write_bytes(certificate.pem + certificate.private())
         factory: Any = Factory.forProtocol(Relay)
-        factory.context, self.taken = self.context, []
-        factory.taken = self.taken
+        factory.context, factory.taken = DefaultOpenSSLContextFactory(str(file), str(file)), self.taken
         anything: Any = reactor
         port = (
-            anything.listenSSL(0, factory, self.context, interface="127.0.0.1")
-            if at_once
-            else anything.listenTCP(0, factory, interface="127.0.0.1")
+            anything.listenTCP(0, factory, interface="127.0.0.1")
+            if self.uses_starttls
+            else anything.listenSSL(0, factory, factory.context, interface="127.0.0.1")
         )
         self.addCleanup(port.stopListening)
-        return SmtpServer("localhost", port.getHost().port)
+        return int(port.getHost().port)
 
-    async def send(self, server: SmtpServer, **settings: Any) -> None:
-        carrier = SmtpCarrier(SmtpSettings(servers=(server,), hostname="mx.example.org", **settings), reactor)
+    def trust(self, *authorities: Authority) -> dict[str, str]:
+        """Write certificates into a file, and return the setting that names it."""
+        (file := self.folder / "ca.pem").write_bytes(b"".join(authority.pem for authority in authorities))
+        return {"smtp_tls_ca_file": str(file)}
+
+    async def send(self, certificate: Authority, **settings: Any) -> None:
+        host = f"localhost:{self.listen(certificate)}"
+        section = {"type": "smtp", "smtp_host": host, "smtp_use_starttls": self.uses_starttls, **settings}
+        carrier = make_carrier(parse_configuration(toml.dumps({"relay": section})).relay, "mx.example.org", reactor)
         try:
             await carrier.send(OutgoingLetter("a@example.org", "b@example.net", CONTENT))
         finally:
             await carrier.close()
             await deferLater(reactor, 0.0, lambda: None)
 
-    async def test_smtp_client_sends_a_message_intact_over_starttls_and_implicit_tls(self) -> None:
-        for at_once in (False, True):
-            await self.send(self.listen(at_once=at_once), starttls=not at_once, ca_file=self.ca)
-            self.assertEqual(self.taken, [CONTENT])
+    async def assert_refused(self, reason: str, certificate: Authority, **settings: Any) -> None:
+        with self.assertRaises(CarrierUnreachable) as caught:
+            await self.send(certificate, **settings)
+        self.assertIn(reason, str(caught.exception))
+        self.assertEqual(self.taken, [])
 
-    async def test_smtp_client_accepts_an_untrusted_certificate_only_if_verification_is_off(self) -> None:
-        for at_once in (False, True):
-            server = self.listen(at_once=at_once)
-            with self.assertRaises(CarrierUnreachable) as caught:
-                await self.send(server, starttls=not at_once)
-            self.assertIn("certificate verify failed", str(caught.exception))
-            await self.send(server, starttls=not at_once, verify=False)
-            self.assertEqual(len(self.taken), 1)
+
+class StartTlsTests(TlsCase):
+    """TLS begins with STARTTLS."""
+
+    uses_starttls = True
+
+    async def test_message_arrives_intact_if_any_authority_of_the_ca_file_has_signed_the_certificate(self) -> None:
+        await self.send(CERTIFICATE, **self.trust(OTHER_ROOT, ROOT))
+        self.assertEqual(self.taken, [CONTENT])
+
+    async def test_certificate_of_an_unknown_authority_is_refused_by_default(self) -> None:
+        await self.assert_refused("certificate verify failed", CERTIFICATE)
+
+    async def test_certificate_of_an_authority_outside_the_ca_file_is_refused(self) -> None:
+        await self.assert_refused("certificate verify failed", CERTIFICATE, **self.trust(OTHER_ROOT))
+
+    async def test_trusted_certificate_for_another_name_is_refused(self) -> None:
+        await self.assert_refused("its certificate is for another name", OTHER_CERTIFICATE, **self.trust(ROOT))
+
+    async def test_unknown_certificate_for_another_name_is_accepted_without_verification(self) -> None:
+        await self.send(OTHER_CERTIFICATE, smtp_tls_verify=False, **self.trust(OTHER_ROOT))
+        self.assertEqual(self.taken, [CONTENT])
+
+    async def test_missing_ca_file_is_an_error_of_the_configuration(self) -> None:
+        with self.assertRaisesRegex(ConfigurationInvalid, "relay.smtp_tls_ca_file: No such file"):
+            await self.send(CERTIFICATE, smtp_tls_ca_file=str(self.folder / "none.pem"))
+
+
+class ImplicitTlsTests(StartTlsTests):
+    """TLS begins with the connection."""
+
+    uses_starttls = False

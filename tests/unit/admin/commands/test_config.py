@@ -109,6 +109,12 @@ class ConfigTests(CliTestCase):
         self.assertEqual([line.split(": ")[1] for line in lines], places)
         self.assertEqual(lines[-1], f"error: logging.output: the directory {self.folder}/none does not exist")
 
+    def test_config_check_reports_a_ca_file_of_the_relay_that_is_missing_or_has_no_certificate(self) -> None:
+        (self.folder / "junk.pem").write_text("junk")
+        for file in ("none.pem", "junk.pem"):
+            (line,) = self.check(f'[relay]\ntype = "smtp"\nsmtp_host = "localhost:587"\nsmtp_tls_ca_file = "{file}"\n')
+            self.assertIn(f"error: relay.smtp_tls_ca_file: {self.folder / file}: ", line)
+
     def test_config_check_reports_a_key_that_does_not_match_its_certificate(self) -> None:
         (self.folder / "one").mkdir()
         (self.folder / "two").mkdir()
