@@ -83,6 +83,7 @@ function renewSignIn(password) {
 
 /** Sign out here, or on all devices. Nothing of the mail stays in any tab of this browser. */
 export async function signOut({ everywhere = false } = {}) {
+  if (state.recoveryCodes.length && !(await askToConfirm(t("confirm.codes"), t("confirm.unsaved-do")))) return;
   if (!(await closeDraft()) && !(await askToConfirm(t("confirm.unsaved"), t("confirm.unsaved-do")))) return;
   const answer = await ask(SIGN_IN_PATH + (everywhere ? "?everywhere" : ""), { method: "DELETE" }).catch(() => null);
   if (!answer?.ok) {

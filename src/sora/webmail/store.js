@@ -41,6 +41,8 @@ export const state = {
   isMenuOpen: false,
   /** The message that is being written; see writing/draft.js. @type {import("./writing/draft.js").Draft | null} */
   draft: null,
+  /** New recovery codes: the server shows them only once, so they stay until the user has saved them. @type {string[]} */
+  recoveryCodes: [],
   /** What the page tells the user; see notices.js. @type {import("./notices.js").Notice | null} */
   notice: null,
   /** What only a screen reader tells; see notices.js. */

@@ -121,6 +121,25 @@ class WebmailSecondFactorTests(WebmailTests):
         await self.visit(visit)
 
     @long_test
+    async def test_signing_out_asks_while_recovery_codes_are_not_saved(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            user.sign_in()
+            open_access(user)
+            user.click("Add a second factor")
+            enter_app_code(user)
+            codes = read_codes(user)
+            for label, answer in (("Sign out on all devices", "Cancel"), ("Sign out", "Sign out anyway")):
+                self.assertEqual(read_codes(user), codes)
+                user.click(ANNA)
+                user.click(label)
+                user.wait_for_text("Have you saved your new recovery codes?")
+                user.click(answer)
+            user.wait("document.querySelector('.sign-in [name=password]')")
+            drop_sign_in_errors(user)
+
+        await self.visit(visit)
+
+    @long_test
     async def test_codes_are_shown_after_a_lost_answer_and_the_question_for_one_confirms_a_new_password(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()

@@ -12,11 +12,9 @@ import { actOnce } from "../views/gestures.js";
 let listed = null;
 /** What the server has offered for a new factor. */
 let offer = null;
-/** New recovery codes: the server shows them only once, so they stay until the user has saved them. */
-let codes = [];
 let failure = "";
 
-addEventListener("beforeunload", (event) => codes.length && state.access !== "leaving" && event.preventDefault());
+addEventListener("beforeunload", (event) => state.recoveryCodes.length && state.access !== "leaving" && event.preventDefault());
 
 /** Run a request, and read the list again. The server demands a recent sign-in for changes. */
 async function run(request) {
@@ -55,14 +53,14 @@ async function replaceLostCodes(error) {
 }
 
 function forgetCodes() {
-  codes = [];
+  state.recoveryCodes = [];
   changed();
 }
 
 function add(request) {
   return run(async () => {
     const { recoveryCodes: made } = await request().catch(replaceLostCodes);
-    if (made.length) codes = made;
+    if (made.length) state.recoveryCodes = made;
     offer = null;
   });
 }
@@ -114,8 +112,8 @@ export function secondFactors(describeUse) {
       ? html`<ul class="things">${repeat(listed.factors, (one) => one.id, row)}</ul>
           <p class="about">${t("factor.codes-left", { number: listed.recoveryCodes })}</p>`
       : nothing}
-    ${codes.length
-      ? html`${recoveryCodes(codes)}
+    ${state.recoveryCodes.length
+      ? html`${recoveryCodes(state.recoveryCodes)}
           <div class="buttons"><button type="button" class="primary" @click=${forgetCodes}>${t("factor.saved")}</button></div>`
       : nothing}
     ${listed ? buttons() : nothing}

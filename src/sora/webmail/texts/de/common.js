@@ -19,6 +19,7 @@ export default {
   "sign-in.not-ended": "Sie sind noch angemeldet: Der Server ist nicht erreichbar.",
 
   "confirm.unsaved": "Die angefangene Nachricht konnte nicht gespeichert werden. Beim Abmelden geht sie verloren.",
+  "confirm.codes": "Haben Sie die neuen Wiederherstellungscodes gesichert? Nach dem Abmelden werden sie nicht mehr angezeigt.",
   "confirm.unsaved-do": "Trotzdem abmelden",
 
   "sign-in.provider": "Mit {name} anmelden",

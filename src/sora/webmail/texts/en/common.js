@@ -19,6 +19,7 @@ export default {
   "sign-in.not-ended": "You are still signed in: the server cannot be reached.",
 
   "confirm.unsaved": "The message that you are writing could not be saved. It is lost if you sign out.",
+  "confirm.codes": "Have you saved your new recovery codes? They are not shown again if you sign out.",
   "confirm.unsaved-do": "Sign out anyway",
 
   "sign-in.provider": "Sign in with {name}",

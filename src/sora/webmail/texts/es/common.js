@@ -19,6 +19,7 @@ export default {
   "sign-in.not-ended": "Su sesión sigue abierta: no se puede conectar con el servidor.",
 
   "confirm.unsaved": "No se pudo guardar el mensaje que está escribiendo. Se perderá si cierra la sesión.",
+  "confirm.codes": "¿Ha guardado los nuevos códigos de recuperación? No volverán a mostrarse si cierra la sesión.",
   "confirm.unsaved-do": "Cerrar sesión igualmente",
 
   "sign-in.provider": "Iniciar sesión con {name}",

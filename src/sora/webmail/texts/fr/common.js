@@ -19,6 +19,7 @@ export default {
   "sign-in.not-ended": "Votre session est toujours ouverte : le serveur est injoignable.",
 
   "confirm.unsaved": "Le message que vous rédigez n’a pas pu être enregistré. Il sera perdu si vous vous déconnectez.",
+  "confirm.codes": "Avez-vous enregistré vos nouveaux codes de récupération ? Ils ne seront plus affichés si vous vous déconnectez.",
   "confirm.unsaved-do": "Se déconnecter quand même",
 
   "sign-in.provider": "Se connecter avec {name}",

@@ -19,6 +19,7 @@ export default {
   "sign-in.not-ended": "La sessione è ancora aperta: il server non è raggiungibile.",
 
   "confirm.unsaved": "Non è stato possibile salvare il messaggio in composizione. Uscendo andrà perso.",
+  "confirm.codes": "I nuovi codici di recupero sono stati salvati? Uscendo non saranno più mostrati.",
   "confirm.unsaved-do": "Esci comunque",
 
   "sign-in.provider": "Accedi con {name}",

@@ -19,6 +19,7 @@ export default {
   "sign-in.not-ended": "U bent nog aangemeld: de server is niet bereikbaar.",
 
   "confirm.unsaved": "Het bericht dat u schrijft, kon niet worden opgeslagen. Het gaat verloren als u zich afmeldt.",
+  "confirm.codes": "Hebt u de nieuwe herstelcodes bewaard? Ze worden niet meer getoond als u zich afmeldt.",
   "confirm.unsaved-do": "Toch afmelden",
 
   "sign-in.provider": "Aanmelden met {name}",

@@ -19,6 +19,7 @@ export default {
   "sign-in.not-ended": "Sesja nadal trwa: nie można połączyć się z serwerem.",
 
   "confirm.unsaved": "Nie udało się zapisać pisanej wiadomości. Po wylogowaniu zostanie utracona.",
+  "confirm.codes": "Czy nowe kody odzyskiwania są zapisane? Po wylogowaniu nie zostaną już pokazane.",
   "confirm.unsaved-do": "Wyloguj mimo to",
 
   "sign-in.provider": "Zaloguj się przez {name}",

@@ -19,6 +19,7 @@ export default {
   "sign-in.not-ended": "A sua sessão continua aberta: o servidor está inacessível.",
 
   "confirm.unsaved": "Não foi possível guardar a mensagem em edição. Se sair, ela será perdida.",
+  "confirm.codes": "Guardou os novos códigos de recuperação? Se sair, eles não serão mostrados de novo.",
   "confirm.unsaved-do": "Sair mesmo assim",
 
   "sign-in.provider": "Entrar com {name}",
