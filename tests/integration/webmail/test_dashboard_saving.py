@@ -118,6 +118,31 @@ class TruthTests(AdminPageTests):
 
         await self.visit(use)
 
+    async def test_unticking_rows_after_select_all_spares_only_those(self) -> None:
+        def use(user: AdminPageUser) -> None:
+            sign_in(user)
+            with open_imap(user, ANNA, PASSWORD) as client:
+                for number in range(23):
+                    client.append("INBOX", "(\\Deleted)", None, make_message(f"Letter {number}"))
+                client.select("INBOX")
+                client.expunge()
+            open_account(user, ANNA)
+            user.click("Show deleted mail", "Select all")
+            user.see("Selected: 23")
+            for row, number in ((1, 22), (2, 21), (1, 22)):
+                user.tick(f"#deleted li:nth-child({row}) input")
+                user.see(f"Selected: {number}")
+            spared = user.read("#deleted li:nth-child(2) bdi")
+            self.assertEqual(user.browser.run("document.querySelectorAll('#deleted li').length"), 20)
+            user.click("Show more")
+            user.browser.wait("document.querySelectorAll('#deleted li :checked').length === 22")
+            user.click("Restore")
+            user.see("22 messages are restored.")
+            left = user.manage("GET", f"/accounts/{ANNA}/messages/deleted")["messages"]
+            self.assertEqual([one["subject"] for one in left], [spared])
+
+        await self.visit(use)
+
     async def test_pages_tell_who_gets_and_sends_the_mail_of_a_list(self) -> None:
         def use(user: AdminPageUser) -> None:
             sign_in(user)
