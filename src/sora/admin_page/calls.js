@@ -1,6 +1,6 @@
 // Calls the HTTP API with an API key, or as the person who has signed in.
 
-import { t } from "./webmail/texts/texts.js";
+import { findRefusalKey, t } from "./webmail/texts/texts.js";
 
 const API = "api/v1";
 const KEY = "sora-api-key";
@@ -79,13 +79,29 @@ const CALLS = {
 
 /** The API has refused a call, or has not answered (status 0). */
 export class Refusal extends Error {
-  constructor(status, detail, code = "") {
-    super(detail);
+  constructor(status, detail, code = "", cause = undefined) {
+    super(detail, { cause });
     this.status = status;
     this.code = code;
     /** Whether the change may have been made all the same. */
     this.isOutcomeUnknown = status === 0 || status >= 500;
   }
+}
+
+/**
+ * Return a refusal of the server in the page's language. If it names no cause, the text for its code quotes its words.
+ * @param {string} reason the server's words
+ * @param {{code?: string, cause?: {name: string, values: object}}} refusal
+ */
+export function translateRefusal(reason, { code, cause }) {
+  const key = findRefusalKey([cause && `refusal.${cause.name}`, `refusal.${code}`]);
+  return key ? t(key, { ...cause?.values, reason }) : reason;
+}
+
+/** Return the text for the answer to a refused call. */
+function describeProblem(problem) {
+  const describeValue = ({ field, detail, cause }) => translateRefusal(`${field}: ${detail}`, { code: "InvalidValue", cause });
+  return problem.errors?.map(describeValue).join("; ") || translateRefusal(problem.detail, problem);
 }
 
 export function hasKey() {
@@ -163,8 +179,7 @@ export async function call(name, query = {}, { ids = [], body = null } = {}) {
   const warning = answer.headers.get("sora-notice");
   if (warning && method !== "GET") warnings.add(decodeURIComponent(warning));
   if (answer.ok) return data;
-  const mistakes = (data?.errors ?? []).map((one) => `${one.field}: ${one.detail}`).join("; ");
-  const refusal = new Refusal(answer.status, mistakes || (data?.detail ?? `HTTP ${answer.status}`), data?.code);
+  const refusal = new Refusal(answer.status, data?.detail ? describeProblem(data) : `HTTP ${answer.status}`, data?.code, data?.cause);
   // Another key may have been entered meanwhile.
   if (answer.status === 401 && (key || isInside) && key === sessionStorage.getItem(KEY)) leave(refusal.message);
   throw refusal;

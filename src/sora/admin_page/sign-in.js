@@ -1,6 +1,6 @@
 // The sign-in: with an account (password and second factor, or an identity provider), or with an API key.
 
-import { readReason, Refusal, useKey } from "./calls.js";
+import { readReason, Refusal, translateRefusal, useKey } from "./calls.js";
 import { changed, focusSoon, when } from "./page.js";
 import { listPasskeys, SignInRequests } from "./webmail/sign-in/requests.js";
 import { html } from "./webmail/templates.js";
@@ -45,7 +45,8 @@ async function attempt(ask) {
     const answer = await ask();
     if (answer) await proceed(answer);
   } catch (error) {
-    failure = t("sign-in.failed", { reason: error.code === "Unreachable" ? t("error.unreachable") : error.message });
+    const reason = error.code === "Unreachable" ? t("error.unreachable") : translateRefusal(error.message, error);
+    failure = t("sign-in.failed", { reason });
   } finally {
     isBusy = false;
     changed();

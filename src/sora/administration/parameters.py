@@ -8,7 +8,7 @@ import attrs
 from sora.core import account_name
 from sora.core.errors import AddressInvalid
 from sora.rest.operation import path, query
-from sora.rest.value_kinds import AuditRule, ValueRole, integer, text, without_length
+from sora.rest.value_kinds import AuditRule, ValueRole, integer, make_address_refusal, text, without_length
 
 PAGE_SIZE_DEFAULT: Final = 100
 PAGE_SIZE_MAX: Final = 1_000
@@ -17,13 +17,13 @@ NOTICE_HEADER: Final = "sora-notice"
 
 
 def make_address_parser(reading: Callable[[str], str]) -> Callable[[str], str]:
-    """Return a parser for addresses that raises `ValueError` instead of `AddressInvalid`."""
+    """Return a parser for addresses or domains that raises `ValueError` instead of `AddressInvalid`."""
 
     def parse_address(value: str) -> str:
         try:
             return reading(value)
         except AddressInvalid as error:
-            raise ValueError(str(error)) from None
+            raise make_address_refusal(value, error) from None
 
     return parse_address
 

@@ -3,6 +3,7 @@
 import attrs
 
 from sora.config.auth import AuthSection
+from sora.core.errors import ValueRefused
 from sora.core.limits import CHOSEN_PASSWORD_MIN
 from sora.protocols.sasl.passwords import find_problem, find_scram_keys, generate_password, hash_password
 from sora.protocols.sasl.scram import make_stored_keys, parse_keys
@@ -35,7 +36,8 @@ class PasswordHasher:
     def check_length(self, password: str) -> None:
         """Raise `ValueError` if a new password is too short."""
         if 0 < len(password) < self.min_length:
-            raise ValueError(f"the password has {len(password)} characters, and needs at least {self.min_length}")
+            text = f"the password has {len(password)} characters, and needs at least {self.min_length}"
+            raise ValueRefused(text).with_cause("shortPassword", minimum=self.min_length)
 
     def _make_scram_keys(self, password: str, salt: bytes | None = None) -> str | None:
         return (

@@ -99,7 +99,7 @@ class SignInReception:
                 mechanism=attempt.mechanism,
             )
             metrics.LOGIN_REFUSED.inc()
-            raise AccountLocked(verdict.lock_notice) if verdict.lock_notice else AuthenticationFailed(text)
+            raise AccountLocked(verdict.lock_notice) if verdict.lock_notice else _make_refusal(text)
         metrics.LOGIN_OK.inc()
         throttle.record_success(claim.throttled_name, peer, attempt.rules)
         return verdict
@@ -156,7 +156,7 @@ class SignInReception:
                     name=name,
                     peer=peer,
                 )
-            raise AuthenticationFailed(text)
+            raise _make_refusal(text)
         waiting, outcome = storage_metrics.DELAYS.labels(attempt.protocol), storage_metrics.DELAYS_CANCELLED
         waiting.inc()
         try:
@@ -176,6 +176,11 @@ class SignInReception:
                 network=block.network,
                 seconds=block.seconds,
             )
+
+
+def _make_refusal(text: str) -> AuthenticationFailed:
+    """Return the error for wrong credentials. A throttled attempt gets the same one, so that it learns nothing."""
+    return AuthenticationFailed(text).with_cause("wrongCredentials")
 
 
 def _make_printable(name: str) -> str:

@@ -14,7 +14,8 @@ def normalize_account_name(text: str) -> str:
     """Return the canonical address of an account. Raises `AddressInvalid`."""
     parsed = addresses.parse_account_address(text)
     if parsed.detail is not None:
-        raise AddressInvalid(f"the address of an account must not contain a {addresses.DETAIL_SEPARATOR}detail")
+        reason = f"the address of an account must not contain a {addresses.DETAIL_SEPARATOR}detail"
+        raise AddressInvalid(reason).with_cause("addressWithDetail", address=text)
     return str(parsed)
 
 
@@ -26,7 +27,7 @@ def parse_new_address(text: str) -> str:
         raise AddressInvalid(
             f"wildcards are not supported, except *@{domain}, "
             "which takes the mail for all addresses that no account has"
-        )
+        ).with_cause("wildcard", domain=domain)
     if domain.rpartition(".")[2].isdecimal():
         raise AddressInvalid(f"{domain} is not a valid domain")
     return address
@@ -42,4 +43,7 @@ def parse_listed_name(text: str) -> str:
 
 def normalize_domain(text: str) -> str:
     """Return a domain in canonical form. Raises `AddressInvalid`."""
-    return normalize_account_name(f"postmaster@{text}").rpartition("@")[2]
+    try:
+        return normalize_account_name(f"postmaster@{text}").rpartition("@")[2]
+    except AddressInvalid as error:
+        raise error.with_cause("invalidDomain", text=text) from None

@@ -19,6 +19,13 @@ from sora.rest.operation import (
     find_values,
 )
 
+_CAUSE_SCHEMA: Final = {
+    "type": "object",
+    "description": "Names a common refusal and its values, for translation.",
+    "properties": {"name": {"type": "string"}, "values": {"type": "object", "additionalProperties": True}},
+    "required": ["name", "values"],
+    "additionalProperties": True,
+}
 _PROBLEM_SCHEMA: Final = {
     "type": "object",
     "description": "Why a request is refused (RFC 9457).",
@@ -27,12 +34,13 @@ _PROBLEM_SCHEMA: Final = {
         "status": {"type": "integer", "format": "int64"},
         "detail": {"type": "string"},
         "code": {"type": "string"},
+        "cause": _CAUSE_SCHEMA,
         "outage": {"type": "boolean", "description": "The object store is throttling or away, so waiting may help."},
         "errors": {
             "type": "array",
             "items": {
                 "type": "object",
-                "properties": {"field": {"type": "string"}, "detail": {"type": "string"}},
+                "properties": {"field": {"type": "string"}, "detail": {"type": "string"}, "cause": _CAUSE_SCHEMA},
                 "required": ["field", "detail"],
                 "additionalProperties": True,
             },

@@ -19,9 +19,19 @@ class InvalidValue:
     field: str
     """The name of the value; empty for the request as a whole."""
     detail: str
+    cause: errors.RefusalCause | None = None
 
 
-class RequestProblem(Exception):
+def make_invalid_value(field: str, error: ValueError) -> InvalidValue:
+    """Return the entry for a value that its parser has refused."""
+    return InvalidValue(field, str(error), error.cause if isinstance(error, errors.ValueRefused) else None)
+
+
+def _write_cause(cause: errors.RefusalCause | None) -> dict[str, Any]:
+    return {} if cause is None else {"cause": cause._asdict()}
+
+
+class RequestProblem(errors.ExplainedError):
     """A request is refused."""
 
     def __init__(
@@ -56,8 +66,11 @@ class RequestProblem(Exception):
         if self.is_outage:
             members["outage"] = True
         if self.invalid_values:
-            members["errors"] = [attrs.asdict(invalid) for invalid in self.invalid_values]
-        return members
+            members["errors"] = [
+                {"field": invalid.field, "detail": invalid.detail, **_write_cause(invalid.cause)}
+                for invalid in self.invalid_values
+            ]
+        return members | _write_cause(self.cause)
 
 
 def make_value_problem(status: HTTPStatus, *invalid_values: InvalidValue) -> RequestProblem:
@@ -130,7 +143,7 @@ def make_error_problem(error: errors.SoraError) -> RequestProblem:
             break
     headers = [_STATUS_HEADERS[status]] if status in _STATUS_HEADERS else []
     mistakes = error.mistakes if isinstance(error, ScriptInvalid) else ()
-    return RequestProblem(
+    problem = RequestProblem(
         status,
         str(error) or error.code,
         invalid_values=[InvalidValue(f"{mistake.line}:{mistake.column}", mistake.message) for mistake in mistakes],
@@ -138,3 +151,5 @@ def make_error_problem(error: errors.SoraError) -> RequestProblem:
         headers=headers,
         is_outage=isinstance(error, errors.StoreInterrupted),
     )
+    problem.cause = error.cause
+    return problem

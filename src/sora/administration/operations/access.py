@@ -159,7 +159,9 @@ async def secure_account(caller: AdministrationCaller, command: OneAccount) -> S
 
     row = await caller.find_account(command.email, personal=True)
     if row.status is AccountStatus.DELETED:
-        raise Impossible(f"{row.address} is deleted: restore it first")
+        raise Impossible(f"{row.address} is deleted: restore it first").with_cause(
+            "deletedAccount", address=row.address
+        )
     refuse_own_account(caller, row)
     connections = await _find_connections(caller, row)
 

@@ -137,7 +137,7 @@ async def create_group(caller: AdministrationCaller, command: CreateGroup) -> Me
     if (main_domain := (await caller.services.store.domains.read_alias_domains()).get(domain)) is not None:
         raise Impossible(f"{domain} is an alias of {main_domain}: create the group there")
     if await list_group_parts(caller, command.group):
-        raise AccountExists("the group already exists")
+        raise AccountExists("the group already exists").with_cause("groupExists")
     group_id = None
     changes = await plan_group_changes(caller, command.group, command.memberships)
     for change in changes or [GroupChange(caller, command.group)]:
@@ -149,7 +149,7 @@ async def create_group(caller: AdministrationCaller, command: CreateGroup) -> Me
 async def update_group(caller: AdministrationCaller, command: UpdateGroup) -> MemberGroup:
     """Add and remove members. If one of them is refused, nothing is changed."""
     if not (parts := await list_group_parts(caller, command.group)):
-        raise NoSuchAccount(f"there is no group {command.group}")
+        raise NoSuchAccount(f"there is no group {command.group}").with_cause("unknownGroup", group=command.group)
     for change in await plan_group_changes(caller, command.group, command.memberships):
         for address, is_member in change.memberships.items():
             if not is_member:

@@ -45,7 +45,7 @@ _SENDERS: Final = list_of(
 async def _list_rule_services(caller: AdministrationCaller, domain: str) -> list[ApiServices]:
     """Return the services of the cells that need the rules of a domain. Raises for one that has no accounts."""
     if not await is_known_domain(caller, domain):
-        raise NoSuchAccount(f"this server has no domain {domain}")
+        raise NoSuchAccount(f"this server has no domain {domain}").with_cause("unknownDomain", domain=domain)
     if main := (await caller.services.store.domains.read_alias_domains()).get(domain):
         raise Impossible(f"{domain} is an alias of {main}, whose rules apply: name that domain")
     return list({id(one.store): one for one in (caller.services, *await list_domain_services(caller, domain))}.values())

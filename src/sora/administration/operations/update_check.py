@@ -17,10 +17,9 @@ from sora.administration.operations.accounts import (
 )
 from sora.administration.operations.domains import NEW_DOMAIN_HELP
 from sora.administration.parameters import NEW_ADDRESS
-from sora.core.errors import AccountExists
 from sora.rest.operation import OperationList, body
 from sora.rest.value_kinds import BOOLEAN, ValueRole, list_of
-from sora.storage.interfaces.accounts import AccountStatus, describe_taken_address
+from sora.storage.interfaces.accounts import make_taken_error
 
 if TYPE_CHECKING:
     from sora.storage.interfaces.mail_store import AccountTransaction
@@ -51,7 +50,7 @@ async def check_account_update(caller: AdministrationCaller, command: CheckAccou
     added = [alias for alias in added if not await _is_in_abandoned_domain(caller, alias)]
     await check_aliases(caller, row.address, added)
     for alias, holder in (await find_present_holders(caller, added)).items():
-        raise AccountExists(describe_taken_address(alias, holder, AccountStatus.ACTIVE))
+        raise make_taken_error(alias, holder)
     password = await prepare_update(caller, row, command)
 
     async def write(store: "AccountTransaction") -> None:

@@ -3,7 +3,7 @@
 import { call, capability, MethodError } from "../jmap/connection.js";
 import { notify } from "../notices.js";
 import { changed, state } from "../store.js";
-import { t } from "../texts/texts.js";
+import { findRefusalKey, t } from "../texts/texts.js";
 import { findKeywordRight, hasRight } from "./mailboxes.js";
 
 /**
@@ -174,12 +174,10 @@ export function destroyEmails(ids) {
 /** The texts for refusals of a property, by its name. */
 const PROPERTY_REFUSALS = { name: "refusal.name", toDate: "error.period" };
 
-/** Return what to tell the user of an error. In English, the server's own words say more than a text `refusal.TYPE`. */
+/** Return what to tell the user of an error. */
 export function describeFailure(error) {
   if (!(error instanceof MethodError)) return t("error.unreachable");
   const type = error.type.replace("MailFrom", "From");
-  const keys = [`error.${type}`, `refusal.${type}`, ...error.wrong.map((name) => PROPERTY_REFUSALS[name])];
-  const key = keys.find((one) => typeof one === "string" && t(one) !== one);
-  const usesReason = !key || (key.startsWith("refusal.") && document.documentElement.lang === "en");
-  return usesReason ? t("error.other", { reason: error.message }) : t(key, { addresses: error.wrong.join(", ") });
+  const key = findRefusalKey([`error.${type}`, `refusal.${type}`, ...error.wrong.map((name) => PROPERTY_REFUSALS[name])]);
+  return key ? t(key, { addresses: error.wrong.join(", ") }) : t("error.other", { reason: error.message });
 }

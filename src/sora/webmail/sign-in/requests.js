@@ -6,9 +6,9 @@ const PLACE = "place-before-provider";
 
 /** A step that has failed. `status` is that of HTTP, or 0; `code` names the reason, such as "FactorRefused". */
 export class StepFailed extends Error {
-  /** @param {number} status @param {string} code @param {string} detail */
-  constructor(status, code, detail) {
-    super(detail);
+  /** @param {number} status @param {string} code @param {string} detail @param {object} [cause] as the server names it */
+  constructor(status, code, detail, cause) {
+    super(detail, { cause });
     this.status = status;
     this.code = code;
   }
@@ -65,7 +65,7 @@ export class SignInRequests {
     } catch (error) {
       throw new StepFailed(0, "Unreachable", String(error));
     }
-    if (!answer.ok) throw new StepFailed(answer.status, content.code ?? "", content.detail ?? "");
+    if (!answer.ok) throw new StepFailed(answer.status, content.code ?? "", content.detail ?? "", content.cause);
     return content;
   }
 

@@ -67,6 +67,16 @@ export async function chooseLanguage(language) {
 }
 
 /**
+ * Return the first of some keys that has a text, for a refusal of the server. Without a result, show the server's own words.
+ * In English, these say more than a text `refusal.NAME`.
+ * @param {(string | undefined)[]} keys
+ */
+export function findRefusalKey(keys) {
+  const key = keys.find((one) => typeof one === "string" && t(one) !== one);
+  return key?.startsWith("refusal.") && document.documentElement.lang === "en" ? undefined : key;
+}
+
+/**
  * Return a text. `{name}` in it is replaced by a value; `count` also chooses between the forms of a text that has some.
  * @param {string} key
  * @param {Record<string, unknown>} [values]

@@ -24,6 +24,7 @@ from sora.storage.interfaces.accounts import (
     AddressLookup,
     LoginAccount,
     RecipientRow,
+    make_unknown_address_error,
 )
 from sora.storage.interfaces.cells import name_account_route
 from sora.storage.lookup_wrapper import LookupWrapper
@@ -200,7 +201,7 @@ class CellLookup(LookupWrapper):
         with suppress(Temporary):
             cell = await self._find_reservation(address)
         if cell in (None, self._cell):
-            raise NoSuchAccount("no account has this address")
+            raise make_unknown_address_error()
         raise AccountElsewhere(f"{address} is in the cell {cell}, not in {self._cell}")
 
     @returns_deferred
