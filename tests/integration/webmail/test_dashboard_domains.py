@@ -33,6 +33,21 @@ class DomainPageTests(AdminPageTests):
 
         await self.visit(visit)
 
+    async def test_own_domains_have_their_umlauts_beside_the_sections_and_can_be_chosen(self) -> None:
+        def visit(user: AdminPageUser) -> None:
+            domains = ["xn--bcher-kva.example", "xn--mller-kva.example"]
+            for domain in domains:
+                user.manage("POST", "/accounts", {"email": f"jo@{domain}", "password": PASSWORD})
+            user.manage("PUT", f"/domains/{domains[0]}/links/{domains[1]}")
+            user.manage("PUT", f"/administrators/jo@{domains[0]}", {"domains": domains})
+            user.sign_in("jo@bücher.example")
+            self.assertEqual(user.read("#who"), "jo@bücher.example")
+            self.assertEqual(user.read("#own-domain").split(), ["bücher.example", "müller.example"])
+            user.choose("#own-domain", domains[1])
+            user.see("jo@müller.example", "#accounts")
+
+        await self.visit(visit)
+
     async def test_prepared_customer_sees_its_state_its_limits_and_a_warning_at_the_records(self) -> None:
         def visit(user: AdminPageUser) -> None:
             user.manage("PATCH", f"/organisations/{DOMAIN}", {"state": "prepared", "max_accounts": 25})

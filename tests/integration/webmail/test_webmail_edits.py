@@ -3,6 +3,7 @@
 import json
 from typing import Any
 
+from tests.integration.serving import ANNA
 from tests.integration.webmail.folder_case import FolderTests
 from tests.integration.webmail.page_actions import CHOOSE_FILE, SAVE, begin_message
 from tests.integration.webmail.sample_mail import make_message
@@ -133,4 +134,20 @@ class EditTests(FolderTests):
                 user.browser.run("document.querySelector('.people').innerText"), "jo@xn--mller-kva.example"
             )
 
+        await self.visit(visit)
+
+    async def test_introduction_of_a_quotation_has_umlauts_only_for_an_own_domain(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            own = make_message("Own").replace(b"bob@example.net", b"jo@xn--mller-kva.example")
+            self.append("INBOX", own, make_message("Other").replace(b"bob@example.net", b"jo@xn--bcher-kva.example"))
+            user.sign_in()
+            for subject, address in (("Own", "jo@müller.example"), ("Other", "jo@xn--bcher-kva.example")):
+                user.open_message(subject)
+                user.click("Reply")
+                user.wait(f"document.querySelector('.composer .quotation')?.textContent.includes('<{address}> wrote:')")
+
+        await self.store.accounts.add_alias(
+            (await self.store.accounts.read_account(ANNA)).id, "a@xn--mller-kva.example"
+        )
+        await self.create_team()
         await self.visit(visit)
