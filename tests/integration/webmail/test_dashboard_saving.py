@@ -118,6 +118,23 @@ class TruthTests(AdminPageTests):
 
         await self.visit(use)
 
+    async def test_emptied_forward_ends_and_an_emptied_list_stays(self) -> None:
+        def use(user: AdminPageUser) -> None:
+            sign_in(user)
+            for address in (BEA, INFO):
+                user.manage("PUT", f"/forwards/{address}", {"targets": [CARL]})
+            user.browser.run("location.hash = '/addresses'")
+            for address in (BEA, INFO):
+                user.click(f"Change: {address}")
+                user.fill(forward_targets=" ")
+                user.click("Save")
+                user.browser.wait("!document.querySelector('dialog[open]')")
+            left = user.manage("GET", "/forwards")["forwards"]
+            self.assertEqual([(one["email"], one["targets"]) for one in left], [(INFO, [])])
+            self.assertTrue(user.manage("GET", f"/accounts/{BEA}/exists")["exists"])
+
+        await self.visit(use)
+
     async def test_unticking_rows_after_select_all_spares_only_those(self) -> None:
         def use(user: AdminPageUser) -> None:
             sign_in(user)
