@@ -317,3 +317,17 @@ class ListTests(FolderTests):
                 check(user)
 
         await self.visit(visit)
+
+    @long_test
+    async def test_own_mail_that_has_only_blind_copies_is_listed_with_their_recipients(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            head = f"From: {ANNA}\r\nBcc: Zoe <zoe@example.net>\r\n"
+            blind, named = f"{head}Subject: Blind\r\n\r\nHi\r\n", f"{head}To: Al <al@example.net>\r\n\r\nHi\r\n"
+            self.append("Sent", blind.encode(), named.encode())
+            user.sign_in()
+            self.open_folder(user, "Sent")
+            user.wait(
+                "[...document.querySelectorAll('.people')].map((one) => one.innerText).sort().join() === 'Al,Zoe'"
+            )
+
+        await self.visit(visit)

@@ -121,7 +121,8 @@ export function shortPreview(email) {
 /** Return who takes part, each once: the senders, or the recipients of what only the user has written. */
 function listPeople(emails, email) {
   const senders = emails.flatMap((one) => one.from ?? []);
-  const people = senders.every(makeOwnAddressTest(email)) && email.to?.length ? email.to : senders;
+  const recipients = email.to?.length ? email.to : email.bcc;
+  const people = senders.every(makeOwnAddressTest(email)) && recipients?.length ? recipients : senders;
   const known = new Map(people.map((one) => [one.email.toLowerCase(), one]));
   return [...known.values()];
 }
