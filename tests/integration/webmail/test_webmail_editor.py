@@ -5,7 +5,7 @@ from email import message_from_bytes, policy
 from typing import Any
 from urllib.parse import quote
 
-from tests.integration.webmail.page_actions import ATTACH, HOLD_UPLOADS, SAVE, begin_message
+from tests.integration.webmail.page_actions import ATTACH, HOLD_UPLOADS, PASTE, SAVE, begin_message
 from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser, write_import
 from tests.support.long import long_test
 
@@ -123,6 +123,21 @@ class EditorTests(WebmailTests):
             user.browser.press("Tab")
             user.browser.press("ArrowLeft")
             self.assertIn(f'width="{width - 1}"', self.read_draft(user).get_body(("html",)).get_content())
+
+        await self.visit(visit)
+
+    @long_test
+    async def test_wide_table_keeps_its_numbers_whole_on_a_phone(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            user.sign_in()
+            begin_message(user, "zoe@example.net")
+            user.browser.set_screen(360, 700)
+            table = f"<div><table><tr>{'<td>1234567.89</td>' * 12}</tr></table></div>"
+            user.browser.run(PASTE % json.dumps([".composer .text", {"text/html": table}, False]))
+            user.wait(cell := "document.querySelector('.composer .text td')")
+            lines = f"((range) => (range.selectNodeContents({cell}), range.getClientRects().length))(new Range())"
+            self.assertEqual(user.browser.run(lines), 1)
+            self.assertTrue(user.browser.run("document.documentElement.scrollWidth <= innerWidth"))
 
         await self.visit(visit)
 
