@@ -13,7 +13,7 @@ from sora.core.errors import DatabaseUnavailable, NoSuchMailbox
 from sora.core.flags import DELETED, SEEN, FlagChangeMode
 from sora.core.rights import ALL_RIGHTS, RightsEdit
 from sora.mail.mailbox.sharing import MailboxSharing
-from sora.mail.selected.mailbox_state_cache import MailboxStateCache
+from sora.mail.selected.mailbox_state_cache import STATE_WEIGHT, MailboxStateCache
 from sora.mail.selected.message_changer import MessageChanger
 from sora.storage.interfaces.model import FlagChange, NewMailbox, PackedMessages
 from tests.contract.mail import new_message
@@ -278,7 +278,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         self.assertEqual(list(mailbox.version.uids), [1])
 
     def test_mailbox_cache_keeps_a_limited_number_of_mailboxes_that_no_session_has_open(self):
-        fixture = MailFixture(self, idle_mailboxes_max=1)
+        fixture = MailFixture(self, idle_messages_max=STATE_WEIGHT)
         for name in ("INBOX", "Sent"):
             fixture.open(name).close()
         self.assertEqual(fixture.store.feed.listener_count, 0)
