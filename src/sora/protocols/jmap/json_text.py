@@ -13,8 +13,9 @@ VALUE_SIZE: Final = 32
 """The size of each value beside its characters: small values take far more memory and time than octets."""
 PIECE_SIZE: Final = 262_144
 """The size of a value that is written in one step."""
-_BATCH: Final = 256
+_BATCH: Final = 64
 """Members of a large array or object that are written together if they are small."""
+_CONTAINERS: Final = (dict, list, tuple)
 _encode: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), check_circular=False).encode
 
 
@@ -25,7 +26,11 @@ def measure_json(value: Any, size_max: int) -> int:
         item = waiting.pop()
         if isinstance(item, str):
             size += len(item)
-        elif isinstance(item, list | tuple | dict):
+        elif isinstance(item, int):
+            if (bits := item.bit_length()) >= 64:
+                # A number can have thousands of digits, and the time to write them grows with their square.
+                size += (bits // 64) ** 2 * 8
+        elif isinstance(item, _CONTAINERS):
             size += VALUE_SIZE * len(item)
             if size > size_max:
                 break
@@ -34,9 +39,6 @@ def measure_json(value: Any, size_max: int) -> int:
                 waiting += item.values()
             else:
                 waiting += item
-        elif isinstance(item, int):
-            # A number can have thousands of digits, and the time to write them grows with their square.
-            size += (item.bit_length() // 64) ** 2 * 8
     return size
 
 
