@@ -109,7 +109,7 @@ class ScriptFacts:
                 return tuple(self._lists()[name]) if name in self._lists() else None
             case actions.ListMemberFact(name, value):
                 return await self._find_member(account, name, value)
-        return _has_mailbox(question, await self._mailboxes.read_listing(account))
+        return _has_mailbox(question, await self._mailboxes.read_listing(account, counted=False))
 
     async def _has_shared_target(self, account: AccountId, written: str) -> bool:
         name = await self._find_stored_name(account, written)
@@ -149,7 +149,7 @@ class ScriptFacts:
             return None
         if await self._is_contact(account, value.lower()):
             return value
-        listing = await self._mailboxes.read_listing(account)
+        listing = await self._mailboxes.read_listing(account, counted=False)
         sent = next((row for row in listing.mailboxes if row.special_use == "\\Sent"), None)
         if sent is None:
             return None
