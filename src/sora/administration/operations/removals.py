@@ -32,6 +32,8 @@ COPIES_MAX: Final = 100_000
 """Copies that one call removes."""
 _REMOVED_AT_ONCE: Final = 50
 """Copies in one transaction, which locks their mailboxes."""
+_RESTORED_AT_ONCE: Final = 4
+"""Accounts that get their copies back at the same time: as many as a worker usually has connections."""
 _LISTED_AT_ONCE: Final = 1_000
 _REMOVAL_ID: Final = text(1, 100, examples=["5f1c09ab37d2"], audit=AuditRule.VALUE)
 
@@ -281,14 +283,18 @@ async def _list_removed_mail(
 @OPERATIONS.add("POST", "/removals/{id}/undo", also_recorded_as=("messages undo-removal",))
 async def undo_removal(caller: AdministrationCaller, command: UndoRemoval) -> UndoneRemoval:
     """Put the copies of a removal back into their mailboxes, for one account or for all."""
+    from sora.aio import run_for_each
+
     if not (owners := await _list_removed_mail(caller, command)):
         whose = f" of {command.email}" if command.email else ""
         raise RequestProblem(HTTPStatus.NOT_FOUND, f"no removal with this id has copies{whose} that can be restored")
     counts, failures = [], []
-    for services, owner in owners:
+
+    async def restore_copies(found: tuple[ApiServices, RemovedMail]) -> None:
+        services, owner = found
         if is_locked_against(caller, owner):
             failures.append(UnrestoredAccount(owner.address, "the operator has locked the account"))
-            continue
+            return
         count = 0
         try:
             async for part in MailRecovery(services.store).restore(owner.account, ExpungedChoice(removal=command.id)):
@@ -300,4 +306,6 @@ async def undo_removal(caller: AdministrationCaller, command: UndoRemoval) -> Un
             if command.email is None:
                 detail = f"id={command.id} copies={count}"
                 caller.further_records.append(partial(_make_record, "restore messages", detail, owner))
-    return UndoneRemoval(sum(counts), len(counts), tuple(failures))
+
+    await run_for_each(owners, restore_copies, concurrency=_RESTORED_AT_ONCE)
+    return UndoneRemoval(sum(counts), len(counts), tuple(sorted(failures, key=lambda failure: failure.email)))
