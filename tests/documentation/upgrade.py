@@ -18,7 +18,7 @@ from tests.documentation.host_mail import PASSWORD, USER
 from tests.documentation.readme import HOST_PAGE, MAIL, list_own_blocks, require_programs, run_step
 from tests.support.programs import CHECKOUT, ProgramFailed
 
-PREVIOUS_RELEASE: Final = "0075ef72"
+PREVIOUS_RELEASE: Final = "495e5a33"
 UPGRADE_PAGE: Final = CHECKOUT / "docs/operate/upgrade.md"
 ROLLBACK_PAGE: Final = CHECKOUT / "docs/operate/roll-back.md"
 BACKUP_NAME: Final = re.compile(r"\d{8}T\d{6}Z")
