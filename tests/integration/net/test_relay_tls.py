@@ -117,6 +117,25 @@ class StartTlsTests(TlsCase):
     async def test_trusted_certificate_for_another_name_is_refused(self) -> None:
         await self.assert_refused("its certificate is for another name", OTHER_CERTIFICATE, **self.trust(ROOT))
 
+    async def test_certificate_without_alternative_names_is_refused_if_its_common_name_is_another(self) -> None:
+        certificate = Authority("laptop.example.org", ROOT, hosts=[])
+        await self.assert_refused("its certificate is for another name", certificate, **self.trust(ROOT))
+
+    async def test_certificate_without_alternative_names_is_accepted_for_its_common_name(self) -> None:
+        await self.send(Authority("LocalHost", ROOT, hosts=[]), **self.trust(ROOT))
+        self.assertEqual(self.taken, [CONTENT])
+
+    async def test_certificate_with_an_irregular_name_is_accepted_only_for_its_names(self) -> None:
+        other = Authority("localhost", ROOT, hosts=["*.local", "relay"])
+        await self.assert_refused("its certificate is for another name", other, **self.trust(ROOT))
+        await self.send(Authority("relay.local", ROOT, hosts=["*.local", "localhost"]), **self.trust(ROOT))
+        self.assertEqual(self.taken, [CONTENT])
+
+    async def test_self_signed_certificate_without_alternative_names_is_accepted_if_the_ca_file_has_it(self) -> None:
+        certificate = Authority("relay", hosts=[])
+        await self.send(certificate, **self.trust(certificate))
+        self.assertEqual(self.taken, [CONTENT])
+
     async def test_unknown_certificate_for_another_name_is_accepted_without_verification(self) -> None:
         await self.send(OTHER_CERTIFICATE, smtp_tls_verify=False, **self.trust(OTHER_ROOT))
         self.assertEqual(self.taken, [CONTENT])

@@ -42,7 +42,7 @@ class Authority:
             encipher_only=False,
             decipher_only=False,
         )
-        self.certificate = (
+        builder = (
             x509.CertificateBuilder()
             .subject_name(self.name)
             .issuer_name(signer.name)
@@ -52,11 +52,12 @@ class Authority:
             .not_valid_after(now + left)
             .add_extension(x509.BasicConstraints(ca=signs, path_length=None), critical=True)
             .add_extension(usage, critical=True)
-            .add_extension(x509.SubjectAlternativeName(names), critical=False)
             .add_extension(x509.SubjectKeyIdentifier.from_public_key(self.key.public_key()), critical=False)
             .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.key.public_key()), critical=False)
-            .sign(signer.key, hashes.SHA256())
         )
+        if names:
+            builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
+        self.certificate = builder.sign(signer.key, hashes.SHA256())
 
     @property
     def pem(self) -> bytes:

@@ -1,0 +1,81 @@
+"""Verifies the certificates of the servers that sora asks by HTTPS or SMTP."""
+
+import weakref
+from typing import Any, Final
+
+from cryptography import x509
+from OpenSSL import SSL
+from OpenSSL.crypto import X509
+from service_identity import CertificateError, VerificationError
+from service_identity.cryptography import verify_certificate_hostname, verify_certificate_ip_address
+from twisted.internet.abstract import isIPAddress, isIPv6Address
+from twisted.internet.interfaces import IOpenSSLClientConnectionCreator
+from twisted.internet.ssl import Certificate, optionsForClientTLS, trustRootFromCertificates
+from twisted.python.failure import Failure
+from zope.interface import implementer
+
+_PEM_END: Final = b"-----END CERTIFICATE-----"
+
+
+def load_trust_root(pem: bytes | None) -> Any:
+    """Return Twisted's trust root for the certificates in a PEM file; None, which means the system's, for None."""
+    if pem is None:
+        return None
+    certificates = [Certificate.loadPEM(block + _PEM_END) for block in pem.split(_PEM_END)[:-1]]
+    return trustRootFromCertificates(certificates)  # type: ignore[no-untyped-call]
+
+
+@implementer(IOpenSSLClientConnectionCreator)
+class VerifiedClientTls:
+    """Makes TLS connections that accept only a trusted certificate for one host.
+
+    It replaces Twisted's check of the name, which accepts a certificate without subjectAltName for any host.
+    """
+
+    def __init__(self, host: str, trust_root: Any) -> None:
+        """`trust_root` is a result of `load_trust_root`."""
+        self._host = host
+        self._creator = optionsForClientTLS(host, trustRoot=trust_root)
+
+    def clientConnectionForTLS(self, tlsProtocol: Any) -> SSL.Connection:  # noqa: N802, N803  Twisted's names
+        # The protocol owns the connection, which owns the callback.
+        protocol = weakref.proxy(tlsProtocol)
+
+        def verify(_: SSL.Connection, certificate: X509, _error: int, depth: int, is_trusted: int) -> bool:
+            if is_trusted and depth == 0:
+                try:
+                    _check_name(certificate.to_cryptography(), self._host)
+                except VerificationError as error:
+                    protocol.failVerification(Failure(error))  # type: ignore[no-untyped-call]
+                    return False
+            return bool(is_trusted)
+
+        connection: SSL.Connection = self._creator.clientConnectionForTLS(tlsProtocol)
+        connection.set_verify(SSL.VERIFY_PEER, verify)
+        return connection
+
+
+def _check_name(certificate: x509.Certificate, host: str) -> None:
+    """Raise `VerificationError` if a trusted certificate is for another host."""
+    is_address = isIPAddress(host) or isIPv6Address(host)
+    try:
+        (verify_certificate_ip_address if is_address else verify_certificate_hostname)(certificate, host)
+    except CertificateError:
+        # The library judges no certificate without alternative names, or with one such as `*.local`. Private
+        # authorities issue those. A self-signed one is trusted only because the operator has named this very one.
+        wanted = {host.lower()} if is_address else {host.lower(), "*." + host.lower().partition(".")[2]}
+        if certificate.issuer != certificate.subject and wanted.isdisjoint(_list_names(certificate)):
+            raise VerificationError(errors=[]) from None
+
+
+def _list_names(certificate: x509.Certificate) -> list[str]:
+    """Return the hosts among the alternative names in lower case, or else the common names (RFC 6125 6.4.4)."""
+    names = [
+        name.value
+        for extension in certificate.extensions
+        if isinstance(extension.value, x509.SubjectAlternativeName)
+        for name in extension.value
+        if isinstance(name, x509.DNSName | x509.IPAddress)
+    ]
+    common_names = [name.value for name in certificate.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)]
+    return [str(name).lower() for name in names or common_names]
