@@ -2,6 +2,7 @@
 
 import time
 
+from sora.core.errors import LimitReached
 from sora.core.rights import RightsEdit, parse_rights
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import NewMailbox
@@ -101,17 +102,16 @@ class DeletedMailTests(InstallationCase):
         self.assertEqual(statuses, [AccountStatus.DELETED, AccountStatus.DELETED, AccountStatus.ACTIVE])
         self.assertEqual(await self.store.journal.list_unmerged_sources(), [])
 
-    async def test_later_deleted_account_of_a_full_organisation_is_a_loss_until_the_import(self) -> None:
+    async def test_later_deleted_account_returns_to_a_full_organisation_but_cannot_be_activated(self) -> None:
         await self.store.domains.set_terms(DOMAIN, {"max_accounts": 1})
         moment = await self.write_journal()
-        await self.store.domains.set_terms(DOMAIN, {"max_accounts": 2})
+        await self.store.accounts.set_status(self.ann, AccountStatus.DELETED)
         await self.create_and_delete_account(BOB)
-        result = await self.restore(at=moment, replace=True)
-        self.assertRegex(" ".join(result.warnings), f"{BOB}: .*max_accounts")
-        self.assertRegex(" ".join(result.losses), "run `sora-admin import-s3`")
-        await self.store.domains.set_terms(DOMAIN, {"max_accounts": 2})
-        self.assertTrue((await self.import_objects()).complete)
-        self.assertEqual((await self.store.accounts.read_account(BOB)).status, AccountStatus.DELETED)
+        self.assertEqual((await self.restore(at=moment, replace=True)).losses, [])
+        bob = await self.store.accounts.read_account(BOB)
+        self.assertEqual((bob.status, await self.store.journal.list_unmerged_sources()), (AccountStatus.DELETED, []))
+        with self.assertRaisesRegex(LimitReached, "max_accounts"):
+            await self.store.accounts.set_status(bob.id, AccountStatus.ACTIVE)
 
     async def test_deleted_mail_stays_out_of_a_mailbox_that_has_more_readers_after_the_restore(self) -> None:
         await self.create_account(BOB)

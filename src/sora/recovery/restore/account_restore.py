@@ -196,7 +196,7 @@ class AccountRestore(MailRestore):
         await self.finish_account(former, account, result, self._owners)
         return account
 
-    async def create_account(self, former: AccountRow, address: str) -> AccountRow:
+    async def create_account(self, former: AccountRow, address: str, *, is_counted: bool = True) -> AccountRow:
         """Create an account with a mailbox that marks it as unfinished. Raises `AccountExists`."""
         marker = _make_marker(former)
         # An address in parentheses is that of an internal account, such as the owner of a domain's shared mailboxes.
@@ -206,6 +206,7 @@ class AccountRestore(MailRestore):
             [marker] if address.startswith("(") else [NewMailbox(INBOX, subscribed=True), marker],
             created_at=former.created_at,
             permanent_id=former.permanent_id,
+            is_counted=is_counted,
         )
         return await self._target.accounts.read_account(address)
 

@@ -170,6 +170,7 @@ class CellAccounts(PostgresAccounts):
         networks: Sequence[IPv4Network | IPv6Network] = (),
         created_at: datetime | None = None,
         permanent_id: PermanentId | None = None,
+        is_counted: bool = True,
     ) -> AccountId:
         """Do as the base class. Raises `Impossible` if that would spread a domain without the operator's decision."""
         if permanent_id is not None:
@@ -191,6 +192,7 @@ class CellAccounts(PostgresAccounts):
                 networks=networks,
                 created_at=created_at,
                 permanent_id=permanent_id,
+                is_counted=is_counted,
             ),
         )
 
