@@ -1,6 +1,7 @@
 """A cell directory and the two cells `one` and `two`, as databases of the tests' PostgreSQL."""
 
 import tempfile
+from functools import partial
 from pathlib import Path
 from shutil import rmtree
 
@@ -19,6 +20,8 @@ from sora.config.model import Configuration
 from sora.storage.postgres.cells.own_cell import OwnCell
 from sora.storage.postgres.cells.running_nodes import RunningNode, announce_node
 from tests.integration import database
+from tests.integration.serving import in_thread
+from tests.support import warm
 
 CELL_HOSTS = {"one": "127.0.0.1", "two": "127.0.0.2"}
 _directories: list[str] = []
@@ -102,6 +105,13 @@ class CellTests(unittest.TestCase):
         """Return the configuration of a cell's node, without its servers."""
         storage = f'[storage]\nobjects = "{self.home / cell}"\n'
         return self.write_cells(settings) + write_database("database", self.databases[cell]) + storage
+
+    async def run_command(self, *words: str, code: int = 0) -> str:
+        """Run `sora-admin` on a host that has the storage of both cells, and return all that it prints."""
+        config = self.home / "admin.toml"
+        config.write_text(f'{self.write_cells()}[embedded]\nstate = "{self.home / "state"}"\n')
+        done = await in_thread(partial(warm.run, "sora-admin", *words, "--config", str(config), expect=code))
+        return str(done.stdout) + str(done.stderr)
 
     def sql(self, name: str, statement: str) -> list[tuple[object, ...]]:
         """Run a statement in the database of a cell or of the `directory`."""

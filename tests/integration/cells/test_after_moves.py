@@ -1,7 +1,6 @@
 """What must still hold after a move: mail for those who stay, the rules of a domain, and the way back after a loss."""
 
 import json
-from functools import partial
 
 from twisted.internet.defer import succeed
 from twisted.internet.task import Clock
@@ -22,8 +21,6 @@ from sora.storage.postgres.moves.marks import SourceMarks, TargetMarks
 from tests.contract.base import ADDRESS, FIRST, HASH
 from tests.integration import database
 from tests.integration.cells.move_case import BOB, DOMAIN, MoveTestCase
-from tests.integration.serving import in_thread
-from tests.support import warm
 from tests.support.long import long_test
 from tests.unit.auth.issuer import LINK
 
@@ -238,12 +235,6 @@ class AbandonedMoveTests(MoveTestCase):
         restore = ("restore", "--from", place, "--replace", "--cell")
         self.assertIn("cannot replace the cell two", await self.run_command(*restore, "two", code=1))
         self.assertEqual(self.sql("two", "SELECT name FROM own_cell"), [("two",)])
-
-    async def run_command(self, *words: str, code: int = 0) -> str:
-        config = self.home / "admin.toml"
-        config.write_text(f'{self.write_cells()}[embedded]\nstate = "{self.home / "state"}"\n')
-        done = await in_thread(partial(warm.run, "sora-admin", *words, "--config", str(config), expect=code))
-        return str(done.stdout) + str(done.stderr)
 
     @long_test
     async def test_sync_names_a_restored_cell_whose_object_store_lacks_its_mark(self) -> None:
