@@ -60,9 +60,9 @@ def _check_name(certificate: x509.Certificate, host: str) -> None:
     is_address = isIPAddress(host) or isIPv6Address(host)
     try:
         (verify_certificate_ip_address if is_address else verify_certificate_hostname)(certificate, host)
-    except CertificateError:
-        # The library judges no certificate without alternative names, or with one such as `*.local`. Private
-        # authorities issue those. A self-signed one is trusted only because the operator has named this very one.
+    except (CertificateError, ValueError):
+        # The library judges no certificate without alternative names, or with one such as `*.local` or `urn:a:b`.
+        # Private authorities issue those. A self-signed one is trusted only because the operator has named this one.
         wanted = {host.lower()} if is_address else {host.lower(), "*." + host.lower().partition(".")[2]}
         if certificate.issuer != certificate.subject and wanted.isdisjoint(_list_names(certificate)):
             raise VerificationError(errors=[]) from None

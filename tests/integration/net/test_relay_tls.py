@@ -131,6 +131,13 @@ class StartTlsTests(TlsCase):
         await self.send(Authority("relay.local", ROOT, hosts=["*.local", "localhost"]), **self.trust(ROOT))
         self.assertEqual(self.taken, [CONTENT])
 
+    async def test_certificate_that_also_has_a_urn_is_accepted_only_for_its_hosts(self) -> None:
+        other = Authority("localhost", ROOT, hosts=["relay"], uri="urn:example:relay")
+        await self.assert_refused("its certificate is for another name", other, **self.trust(ROOT))
+        own = Authority("relay.local", ROOT, hosts=["localhost"], uri="urn:example:relay")
+        await self.send(own, **self.trust(ROOT))
+        self.assertEqual(self.taken, [CONTENT])
+
     async def test_self_signed_certificate_without_alternative_names_is_accepted_if_the_ca_file_has_it(self) -> None:
         certificate = Authority("relay", hosts=[])
         await self.send(certificate, **self.trust(certificate))

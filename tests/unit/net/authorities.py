@@ -20,6 +20,7 @@ class Authority:
         *,
         hosts: Sequence[str] = ("mail.example.org",),
         email: str = "",
+        uri: str = "",
         since: timedelta = timedelta(days=1),
         left: timedelta = timedelta(days=30),
     ) -> None:
@@ -30,6 +31,7 @@ class Authority:
         now = datetime.now(UTC)
         names: list[x509.GeneralName] = [x509.DNSName(host) for host in hosts]
         names += [x509.RFC822Name(email)] if email else []
+        names += [x509.UniformResourceIdentifier(uri)] if uri else []
         signs = "." not in name
         usage = x509.KeyUsage(
             digital_signature=True,
