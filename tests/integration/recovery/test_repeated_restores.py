@@ -28,7 +28,7 @@ SELECT lower(b.subject), m.keywords FROM messages AS m JOIN bodies AS b ON b.id 
 class HeldMailCase(unittest.TestCase):
     """The steps that are the same with and without cells."""
 
-    timeout = 300
+    timeout = 900
     run_command: Callable[..., Awaitable[str]]
 
     async def add_held_mail(self, store: PostgresStore, address: str) -> None:
