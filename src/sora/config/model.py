@@ -32,11 +32,11 @@ from sora.config.sharing import AddressSuggestionsSection, MetadataSection, Quot
 from sora.config.storage import (
     AttachmentsSection,
     BackupSection,
+    CatalogueSection,
     CleanupSection,
     DatabaseSection,
     DescriptionsSection,
     EmbeddedSection,
-    JournalSection,
     LocalCacheSection,
     OutlinesSection,
     S3Section,
@@ -86,7 +86,7 @@ class Configuration:
     local_cache: LocalCacheSection = table(LocalCacheSection, shared=False)
     uploader: UploaderSection = table(UploaderSection, shared=False)
     cleanup: CleanupSection = table(CleanupSection, shared=True)
-    journal: JournalSection = table(JournalSection, shared=False)
+    catalogue: CatalogueSection = table(CatalogueSection, shared=False)
     backup: BackupSection = table(BackupSection, shared=False)
     descriptions: DescriptionsSection = table(DescriptionsSection, shared=False)
     outlines: OutlinesSection = table(OutlinesSection, shared=False)
@@ -196,7 +196,7 @@ class Configuration:
     def followed_place(self) -> str | None:
         """The place to which the server copies its journal, in its one spelling; None if there is none."""
         place = self.backup.place or ""
-        if not (self.backup.follow and self.journal.enabled and place.startswith(("/", "s3://"))):
+        if not (self.backup.follow and self.catalogue.enabled and place.startswith(("/", "s3://"))):
             return None
         return os.path.normpath(place) if place.startswith("/") else place.rstrip("/")
 

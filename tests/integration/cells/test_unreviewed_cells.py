@@ -32,8 +32,8 @@ class UnreviewedCellTests(RestoredCellCase):
         await self.two.accounts.create(EVE, HASH, FIRST)
         self.node = await self.open_cells(serving=True)
         stores = self.node.stores
-        journal = attrs.evolve(stores.configuration.journal, enabled=has_journal)
-        stores.configuration = attrs.evolve(stores.configuration, journal=journal)
+        catalogue = attrs.evolve(stores.configuration.catalogue, enabled=has_journal)
+        stores.configuration = attrs.evolve(stores.configuration, catalogue=catalogue)
         queries = CellQueries(stores, "one", self.one, aio.get_reactor())
         self.lookup, self.sign_ins = AllCellsLookup(queries), AllCellsSignIns(queries, self.one.accounts)
 
@@ -102,7 +102,7 @@ class UnreviewedCellTests(RestoredCellCase):
         await self.restart_postgresql()
         objects = (await self.cells.open_cell("two")).objects
         await objects.delete([key for key, _, _ in await objects.list_keys(prefix="journal/")])
-        configuration = self.make_configuration(self.write_node("one") + "[journal]\nenabled = false\n")
+        configuration = self.make_configuration(self.write_node("one") + "[catalogue]\nenabled = false\n")
         for chosen, text in ((configuration, "the cell two"), (configuration.select_cell("two"), "store lacks")):
             storage = await open_for_administration(chosen, aio.get_reactor())
             self.addCleanup(aio.returns_deferred(storage.close))

@@ -246,7 +246,7 @@ class ReplacedDatabaseTests(InstallationCase):
         await self.deliver("later")
         await self.write_journal()
         self.sql("DROP TABLE journal_notes")
-        settings, self.settings = self.settings, f"{self.settings}[journal]\nenabled = false\n"
+        settings, self.settings = self.settings, f"{self.settings}[catalogue]\nenabled = false\n"
         with self.assertRaisesRegex(BackupFailed, "(?s)cannot be saved.*--without-later-mail"):
             await self.restore(replace=True)
         self.settings = settings

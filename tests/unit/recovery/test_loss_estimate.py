@@ -91,7 +91,7 @@ class LossEstimateTests(unittest.SynchronousTestCase):
     def test_following_that_is_off_needs_no_attention(self) -> None:
         self.back_up()
         self.follow(behind=90_000, visited_at=NOW - timedelta(days=1), problem="long ago")
-        for self.settings in (make_settings(more="follow = false"), f"{make_settings()}[journal]\nenabled = false"):
+        for self.settings in (make_settings(more="follow = false"), f"{make_settings()}[catalogue]\nenabled = false"):
             self.assert_estimate(SINCE_THE_BACKUP)
             self.assertEqual(read_value(metrics.BACKUP_LAG), 0)
 

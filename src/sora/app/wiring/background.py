@@ -159,7 +159,7 @@ def _pause_unless(
 def find_pack_delay(configuration: Configuration) -> float:
     """Return the seconds for which small bodies may wait for a pack."""
     # Only the journal keeps a waiting body safe outside the database, and only a bucket charges for requests.
-    may_wait = configuration.journal.enabled and configuration.s3 is not None
+    may_wait = configuration.catalogue.enabled and configuration.s3 is not None
     return configuration.uploader.pack_delay if may_wait else 0.0
 
 
@@ -330,7 +330,7 @@ def _make_journal_jobs(services: ServerServices, uploader: Uploader | None) -> t
         services.storage.objects,
         services.reactor,
     )
-    section, keep = configuration.journal, max(configuration.cleanup.grace_period, KEEP_MIN)
+    section, keep = configuration.catalogue, max(configuration.cleanup.grace_period, KEEP_MIN)
     keeper = None
     if section.enabled:
         writer = JournalWriter(store, objects, reactor, operator_keys=list_operator_keys(configuration))

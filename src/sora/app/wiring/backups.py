@@ -133,4 +133,4 @@ def make_backup_follower(
     from sora.recovery.backup.follower import BackupFollower
 
     place = _describe_place(configuration, name, store, reactor, closers, node)
-    return BackupFollower(store, place, reactor=reactor, interval=configuration.journal.interval)
+    return BackupFollower(store, place, reactor=reactor, interval=configuration.catalogue.interval)

@@ -9,7 +9,7 @@ async def check_journal(service: ExaminedService) -> list[DoctorFinding]:
     """Name a state that needs the operator, and a journal that could not restore the last minutes."""
     if service.storage is None:
         return [NO_DATABASE]
-    store, is_enabled = service.storage.store, service.configuration.journal.enabled
+    store, is_enabled = service.storage.store, service.configuration.catalogue.enabled
     record, findings = await store.journal.read_record(), []
     try:
         record = await service.storage.compare_with_journal()

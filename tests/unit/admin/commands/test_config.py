@@ -87,13 +87,6 @@ class ConfigTests(CliTestCase):
         said = self.run_ok("config", "check", "--connect", "--config", str(self.config))
         self.assertIn("warning: database: 29 of 64 workers are used\n", said)
 
-    def test_config_show_calls_the_journal_catalogue_only_in_json(self) -> None:
-        self.config.write_text("[catalogue]\nenabled = false\n")
-        show = "config", "show", "--config", str(self.config)
-        self.assertIn("[journal]\nenabled = false\n", self.run_ok(*show))
-        tables = json.loads(self.run_ok(*show, "--json"))
-        self.assertEqual((tables["catalogue"], "journal" in tables), ({"enabled": False, "interval": 5.0}, False))
-
     def test_config_check_lists_errors_with_their_line_numbers(self) -> None:
         lines = self.check("[auth]\nbcrypt_cost = 9\n[tlss]\n")
         self.assertEqual([line.split(": ")[1] for line in lines], [f"{self.config}:2", f"{self.config}:3"])

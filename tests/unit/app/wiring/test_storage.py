@@ -71,7 +71,7 @@ class SettingsTests(unittest.SynchronousTestCase):
         self.assertEqual(find_s3_complaints(section), [])
 
     def test_small_bodies_wait_for_a_pack_only_with_s3_and_the_journal(self) -> None:
-        texts = (S3, "", S3 + "[journal]\nenabled = false")
+        texts = (S3, "", S3 + "[catalogue]\nenabled = false")
         self.assertEqual([find_pack_delay(parse_configuration(text)) for text in texts], [60, 0, 0])
 
     def test_large_bodies_of_a_directory_are_cached_only_if_the_cache_is_switched_on(self) -> None:
