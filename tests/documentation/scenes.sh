@@ -6,6 +6,8 @@ grep -q bare_host /proc/1/cmdline || { echo 'scenes.sh is only for the isolated 
 
 # The certificate of the other servers is added only to the system's file of certificates.
 unset SORA_CONFIG SSL_CERT_DIR
+# A Python that is not Debian's can have trusted certificates of its own.
+export SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt
 PASSWORD='a long password'
 HOSTS=(mail.example.org {ldap1,ldap2,db1,node-1,node-2,sora,dovecot}.example.org imap.old.example mail1 mail2)
 SAVED=(/etc/sora.toml /etc/sora /etc/postfix /var/lib/sora)
