@@ -39,7 +39,7 @@ def _make_tls_context() -> ssl.SSLContext:
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     # Phones offer this group. A host may prefer P-384, whose handshake costs more than the rest of a session.
-    # The Python of Debian 12 cannot name the group, but its OpenSSL offers it first.
+    # The Python of Debian 12 cannot name the group, so it offers what the host's OpenSSL prefers.
     with contextlib.suppress(ssl.SSLError):
         context.set_ecdh_curve("X25519")
     return context
