@@ -1,4 +1,8 @@
-"""Verifies the certificates of the servers that sora asks by HTTPS or SMTP."""
+"""Verifies the certificates of the servers that sora asks by HTTPS or SMTP.
+
+A certificate is valid only for the hosts among its alternative names. If it has none, its common name counts (RFC 6125
+6.4.4), unless the operator trusts this very certificate.
+"""
 
 import weakref
 from typing import Any, Final
@@ -40,11 +44,15 @@ class VerifiedClientTls:
     def clientConnectionForTLS(self, tlsProtocol: Any) -> SSL.Connection:  # noqa: N802, N803  Twisted's names
         # The protocol owns the connection, which owns the callback.
         protocol = weakref.proxy(tlsProtocol)
+        has_authority = False
 
         def verify(_: SSL.Connection, certificate: X509, _error: int, depth: int, is_trusted: int) -> bool:
+            # OpenSSL asks for each certificate of the chain, from the trusted one down to the server's at depth 0.
+            nonlocal has_authority
+            has_authority = has_authority or depth > 0
             if is_trusted and depth == 0:
                 try:
-                    _check_name(certificate.to_cryptography(), self._host)
+                    _check_name(certificate.to_cryptography(), self._host, is_pinned=not has_authority)
                 except VerificationError as error:
                     protocol.failVerification(Failure(error))  # type: ignore[no-untyped-call]
                     return False
@@ -55,27 +63,35 @@ class VerifiedClientTls:
         return connection
 
 
-def _check_name(certificate: x509.Certificate, host: str) -> None:
-    """Raise `VerificationError` if a trusted certificate is for another host."""
+def _check_name(certificate: x509.Certificate, host: str, *, is_pinned: bool) -> None:
+    """Raise `VerificationError` if a trusted certificate is for another host.
+
+    `is_pinned`: the certificate itself is among the trusted ones, and no authority vouches for it.
+    """
     is_address = isIPAddress(host) or isIPv6Address(host)
     try:
         (verify_certificate_ip_address if is_address else verify_certificate_hostname)(certificate, host)
     except (CertificateError, ValueError):
         # The library judges no certificate without alternative names, or with one such as `*.local` or `urn:a:b`.
-        # Private authorities issue those. A self-signed one is trusted only because the operator has named this one.
+        # Private authorities issue those.
+        hosts = _list_hosts(certificate)
+        if is_pinned and not hosts:
+            return
         wanted = {host.lower()} if is_address else {host.lower(), "*." + host.lower().partition(".")[2]}
-        if certificate.issuer != certificate.subject and wanted.isdisjoint(_list_names(certificate)):
+        if wanted.isdisjoint(hosts or _list_common_names(certificate)):
             raise VerificationError(errors=[]) from None
 
 
-def _list_names(certificate: x509.Certificate) -> list[str]:
-    """Return the hosts among the alternative names in lower case, or else the common names (RFC 6125 6.4.4)."""
-    names = [
-        name.value
+def _list_hosts(certificate: x509.Certificate) -> list[str]:
+    """Return the hosts among the alternative names, in lower case."""
+    return [
+        str(name.value).lower()
         for extension in certificate.extensions
         if isinstance(extension.value, x509.SubjectAlternativeName)
         for name in extension.value
         if isinstance(name, x509.DNSName | x509.IPAddress)
     ]
-    common_names = [name.value for name in certificate.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)]
-    return [str(name).lower() for name in names or common_names]
+
+
+def _list_common_names(certificate: x509.Certificate) -> list[str]:
+    return [str(name.value).lower() for name in certificate.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)]

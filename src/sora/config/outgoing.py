@@ -74,6 +74,11 @@ class RelaySection:
         """All SMTP servers, in the order in which they are asked."""
         return tuple(dict.fromkeys((*((self.smtp_host,) if self.smtp_host else ()), *self.smtp_hosts)))
 
+    @property
+    def used_ca_file(self) -> Path | None:
+        """`smtp_tls_ca_file`, if a certificate is checked with it."""
+        return self.smtp_tls_ca_file if self.type == "smtp" and self.smtp_tls and self.smtp_tls_verify else None
+
 
 @attrs.frozen(kw_only=True)
 class RelayQueueSection:

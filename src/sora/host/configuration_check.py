@@ -180,11 +180,7 @@ def _check_client_certificate(where: str, cert_file: Path, key_file: Path) -> It
 
 
 def _check_authorities(configuration: Configuration) -> Iterator[ConfigurationRemark]:
-    database, s3, relay = configuration.database, configuration.s3, configuration.relay
-    relay_file = relay.smtp_tls_ca_file if relay.type == "smtp" else None
-    if relay_file is not None and not (relay.smtp_tls and relay.smtp_tls_verify) and os.access(relay_file, os.R_OK):
-        # The server reads this file at its start, but does not use the content.
-        relay_file = None
+    database, s3 = configuration.database, configuration.s3
     files = [
         ("database.ca_file", database.ca_file if database is not None else None),
         (
@@ -192,7 +188,7 @@ def _check_authorities(configuration: Configuration) -> Iterator[ConfigurationRe
             database.read.ca_file if database is not None and database.read is not None else None,
         ),
         ("s3.ca_file", s3.ca_file if s3 is not None else None),
-        ("relay.smtp_tls_ca_file", relay_file),
+        ("relay.smtp_tls_ca_file", configuration.relay.used_ca_file),
         ("oauth.ca_file", configuration.oauth.ca_file),
         ("single_sign_on.ca_file", configuration.single_sign_on.ca_file),
         (

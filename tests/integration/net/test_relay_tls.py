@@ -143,6 +143,20 @@ class StartTlsTests(TlsCase):
         await self.send(certificate, **self.trust(certificate))
         self.assertEqual(self.taken, [CONTENT])
 
+    async def test_certificate_that_has_the_name_of_its_authority_is_not_taken_for_self_signed(self) -> None:
+        certificate = Authority("root", ROOT, hosts=[])
+        await self.assert_refused("its certificate is for another name", certificate, **self.trust(ROOT))
+
+    async def test_self_signed_certificate_with_an_irregular_name_is_accepted_only_for_its_names(self) -> None:
+        other, own = Authority("other", hosts=["*.local"]), Authority("relay", hosts=["*.local", "localhost"])
+        await self.assert_refused("its certificate is for another name", other, **self.trust(other, own))
+        await self.send(own, **self.trust(other, own))
+        self.assertEqual(self.taken, [CONTENT])
+
+    async def test_ca_file_is_not_read_without_verification(self) -> None:
+        await self.send(OTHER_CERTIFICATE, smtp_tls_verify=False, smtp_tls_ca_file=str(self.folder / "none.pem"))
+        self.assertEqual(self.taken, [CONTENT])
+
     async def test_unknown_certificate_for_another_name_is_accepted_without_verification(self) -> None:
         await self.send(OTHER_CERTIFICATE, smtp_tls_verify=False, **self.trust(OTHER_ROOT))
         self.assertEqual(self.taken, [CONTENT])

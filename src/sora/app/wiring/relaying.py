@@ -92,9 +92,9 @@ def make_carrier(
     from sora.relay.smtp import SmtpCarrier, SmtpServer, SmtpSettings
 
     ca_file = None
-    if section.smtp_tls_ca_file is not None:
+    if section.used_ca_file is not None:
         try:
-            ca_file = section.smtp_tls_ca_file.read_bytes()
+            ca_file = section.used_ca_file.read_bytes()
         except OSError as error:
             raise ConfigurationInvalid([f"relay.smtp_tls_ca_file: {error.strerror}"]) from None
     settings = SmtpSettings(

@@ -115,13 +115,10 @@ class ConfigTests(CliTestCase):
             (line,) = self.check(f'[relay]\ntype = "smtp"\nsmtp_host = "localhost:587"\nsmtp_tls_ca_file = "{file}"\n')
             self.assertIn(f"error: relay.smtp_tls_ca_file: {self.folder / file}: ", line)
 
-    def test_config_check_demands_only_that_an_unused_ca_file_of_the_relay_can_be_read(self) -> None:
-        (self.folder / "junk.pem").write_text("junk")
+    def test_config_check_ignores_an_unused_ca_file_of_the_relay(self) -> None:
         for setting in ("smtp_tls", "smtp_tls_verify"):
             relay = f'[relay]\ntype = "smtp"\nsmtp_host = "localhost:587"\n{setting} = false\n'
-            (line,) = self.check(f'{relay}smtp_tls_ca_file = "none.pem"\n')
-            self.assertIn("error: relay.smtp_tls_ca_file: ", line)
-            self.config.write_text(f'{relay}smtp_tls_ca_file = "junk.pem"\n')
+            self.config.write_text(f'{relay}smtp_tls_ca_file = "none.pem"\n')
             self.assertIn("valid", self.run_ok("config", "check", "--config", str(self.config)))
 
     def test_config_check_reports_a_key_that_does_not_match_its_certificate(self) -> None:
