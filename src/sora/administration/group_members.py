@@ -42,6 +42,7 @@ class GroupChange:
 
 async def _check_member(caller: AdministrationCaller, domain: str, address: str, *, is_member: bool) -> None:
     missing = NoSuchAccount(f"no such account in {domain}: {address}")
+    missing.with_cause("unknownInDomain", address=address, domain=domain)
     try:
         row = await caller.find_account(address)
     except NoSuchAccount:
