@@ -11,6 +11,7 @@ from twisted.internet.protocol import Factory
 from twisted.internet.testing import StringTransport
 from twisted.python.failure import Failure
 
+from sora.auth.cache import VerifiedCache
 from sora.auth.issuer_keys import IssuerKeys
 from sora.auth.login import Authenticator
 from sora.auth.plaintext_rule import permits_plaintext
@@ -59,6 +60,7 @@ class Servers(MemoryDialogServer):
             self.clock,
             hashing=self.hashing(),
             bcrypt_cost=COST,
+            cache=VerifiedCache(clock=self.clock.seconds),
             throttle=SignInThrottle(clock=self.clock.seconds),
             tokens=SignedTokenVerifier(keys, claims, ("RS256",)),
             proofs=ProofVerifier(self.store.accounts, iterations=DEFAULT_ITERATIONS),

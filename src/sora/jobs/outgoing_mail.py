@@ -123,14 +123,14 @@ class OutgoingMailSender(BackgroundWorker):
         send_member_copy: Callable[[MemberCopy, bytes], Awaitable[None]],
         prepare: Callable[[], Awaitable[None]],
         feed: ChangeFeed,
+        tracer: DeliveryTracer | None,
         spam_trainer: MailCarrier | None = None,
-        tracer: DeliveryTracer | None = None,
         now: Callable[[], datetime] = lambda: datetime.now(UTC),
     ) -> None:
         """`carrier` sends mail to the relay, `spam_trainer` sends messages to a spam filter; None if not configured.
 
         Without a carrier mail stays in the queue. `prepare` is called once before the first round.
-        `send_member_copy` is `MemberCourier.send_copy`.
+        `send_member_copy` is `MemberCourier.send_copy`. `tracer` is None if the delivery trace is switched off.
         """
         super().__init__("relay", clock=clock, interval=settings.worker_interval)
         self._outbox = outbox

@@ -12,6 +12,7 @@ from twisted.internet.testing import StringTransport
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
+from sora.auth.cache import VerifiedCache
 from sora.auth.login import Authenticator
 from sora.auth.plaintext_rule import permits_plaintext
 from sora.auth.sign_in_gate import SignInGate
@@ -84,6 +85,7 @@ class Pop3Case(SynchronousTestCase):
                 hashing=FakeHashing(),
                 throttle=SignInThrottle(clock=self.clock.seconds),
                 bcrypt_cost=COST,
+                cache=VerifiedCache(clock=self.clock.seconds),
             ),
             "pop3",
             partial(permits_plaintext, insecure_auth=False, trusted_networks=()),

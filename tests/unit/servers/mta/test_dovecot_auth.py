@@ -6,6 +6,7 @@ from typing import Any
 from twisted.internet.defer import Deferred, fail
 from twisted.trial.unittest import SynchronousTestCase
 
+from sora.auth.cache import VerifiedCache
 from sora.auth.login import Authenticator
 from sora.auth.plaintext_rule import permits_plaintext
 from sora.auth.scram_keys import ProofVerifier
@@ -101,7 +102,12 @@ class DovecotAuthTests(MtaServerCase):
         super().setUp()
         self.throttle = SignInThrottle(clock=self.clock.seconds)
         self.authenticator = Authenticator(
-            self.store.accounts, self.clock, hashing=FakeHashing(), bcrypt_cost=COST, throttle=self.throttle
+            self.store.accounts,
+            self.clock,
+            hashing=FakeHashing(),
+            bcrypt_cost=COST,
+            cache=VerifiedCache(clock=self.clock.seconds),
+            throttle=self.throttle,
         )
         gate = SignInGate(self.authenticator, "smtp", permits_plaintext)
         self.factory = DovecotAuthFactory(DovecotAuthServices(self.connection_limits("dovecot_auth"), gate))

@@ -12,6 +12,7 @@ from twisted.internet.testing import StringTransport
 from twisted.python.failure import Failure
 from twisted.trial import unittest
 
+from sora.auth.cache import VerifiedCache
 from sora.auth.login import Authenticator
 from sora.auth.login_account_cache import LoginAccountCache
 from sora.auth.networks import LOOPBACK
@@ -110,6 +111,7 @@ class UserApiTestCase(unittest.SynchronousTestCase):
             self.clock,
             hashing=self.hashing,
             bcrypt_cost=COST,
+            cache=VerifiedCache(clock=self.clock.seconds),
             throttle=SignInThrottle(clock=self.clock.seconds),
             masters=store.masters,
         )
