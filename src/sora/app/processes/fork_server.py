@@ -26,10 +26,11 @@ import attrs
 from sora.app.processes.memory_tuning import collect_young_garbage
 from sora.app.processes.process_name import set_process_name
 
-HANDOVER_VERSION: Final = "handover-11"
-"""Names what a parent and its children must agree on: the pickled classes, the names of modules, and their messages.
+HANDOVER_VERSION: Final = "handover-12"
+"""Names what a parent and its children must agree on: pickled classes, names of modules, messages, and the schema.
 
 A fork server refuses a parent with another version, so an upgrade that changes it needs a full restart.
+The schema counts because only a starting parent migrates the database.
 """
 HANDOVER_REFUSED: Final = 78
 """The exit status of that refusal. All versions must keep it, this module's name, and the first argument."""
