@@ -1,22 +1,17 @@
-"""Verifies the certificates of the servers that sora asks by HTTPS or SMTP.
-
-A certificate is valid only for the hosts among its alternative names. If it has none, its common name counts (RFC 6125
-6.4.4), unless the operator trusts this very certificate.
-"""
+"""Verifies the certificates of the servers that sora asks by HTTPS or SMTP."""
 
 import weakref
 from typing import Any, Final
 
-from cryptography import x509
 from OpenSSL import SSL
-from OpenSSL.crypto import X509
-from service_identity import CertificateError, VerificationError
-from service_identity.cryptography import verify_certificate_hostname, verify_certificate_ip_address
-from twisted.internet.abstract import isIPAddress, isIPv6Address
+from OpenSSL.crypto import FILETYPE_ASN1, X509, dump_certificate
+from service_identity import VerificationError
 from twisted.internet.interfaces import IOpenSSLClientConnectionCreator
 from twisted.internet.ssl import Certificate, optionsForClientTLS, trustRootFromCertificates
 from twisted.python.failure import Failure
 from zope.interface import implementer
+
+from sora.certificate_names import is_valid_for_host
 
 _PEM_END: Final = b"-----END CERTIFICATE-----"
 
@@ -50,48 +45,13 @@ class VerifiedClientTls:
             # OpenSSL asks for each certificate of the chain, from the trusted one down to the server's at depth 0.
             nonlocal has_authority
             has_authority = has_authority or depth > 0
-            if is_trusted and depth == 0:
-                try:
-                    _check_name(certificate.to_cryptography(), self._host, is_pinned=not has_authority)
-                except VerificationError as error:
-                    protocol.failVerification(Failure(error))  # type: ignore[no-untyped-call]
-                    return False
-            return bool(is_trusted)
+            if not is_trusted or depth > 0:
+                return bool(is_trusted)
+            if is_valid_for_host(dump_certificate(FILETYPE_ASN1, certificate), self._host, is_pinned=not has_authority):
+                return True
+            protocol.failVerification(Failure(VerificationError(errors=[])))  # type: ignore[no-untyped-call]
+            return False
 
         connection: SSL.Connection = self._creator.clientConnectionForTLS(tlsProtocol)
         connection.set_verify(SSL.VERIFY_PEER, verify)
         return connection
-
-
-def _check_name(certificate: x509.Certificate, host: str, *, is_pinned: bool) -> None:
-    """Raise `VerificationError` if a trusted certificate is for another host.
-
-    `is_pinned`: the certificate itself is among the trusted ones, and no authority vouches for it.
-    """
-    is_address = isIPAddress(host) or isIPv6Address(host)
-    try:
-        (verify_certificate_ip_address if is_address else verify_certificate_hostname)(certificate, host)
-    except (CertificateError, ValueError):
-        # The library judges no certificate without alternative names, or with one such as `*.local` or `urn:a:b`.
-        # Private authorities issue those.
-        hosts = _list_hosts(certificate)
-        if is_pinned and not hosts:
-            return
-        wanted = {host.lower()} if is_address else {host.lower(), "*." + host.lower().partition(".")[2]}
-        if wanted.isdisjoint(hosts or _list_common_names(certificate)):
-            raise VerificationError(errors=[]) from None
-
-
-def _list_hosts(certificate: x509.Certificate) -> list[str]:
-    """Return the hosts among the alternative names, in lower case."""
-    return [
-        str(name.value).lower()
-        for extension in certificate.extensions
-        if isinstance(extension.value, x509.SubjectAlternativeName)
-        for name in extension.value
-        if isinstance(name, x509.DNSName | x509.IPAddress)
-    ]
-
-
-def _list_common_names(certificate: x509.Certificate) -> list[str]:
-    return [str(name.value).lower() for name in certificate.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)]

@@ -42,6 +42,7 @@ UNSEARCHED_MODULES: Final = {
     "sora.migration.dovecot.scripts": "passes scripts to Dovecot's programs",
     "sora.host.setup.host": "passes octets to other programs",
     "sora.certificates.acme_client": "uses the package acme for connections to an authority",
+    "sora.certificate_names": "passes certificates that OpenSSL has verified to a library",
     "sora.client_tls": "passes the operator's own certificates to OpenSSL",
     "sora.directory.ldap_driver": "passes passwords to the LDAP server",
     "sora.directory.sql_driver": "passes queries to the database; the hash determines the cost of a password",
