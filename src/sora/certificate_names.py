@@ -9,12 +9,20 @@ extension. Private authorities issue those, and OpenSSL accepts them.
 
 from functools import lru_cache
 from ipaddress import ip_address
-from typing import Any
+from typing import Any, Final
 
 import idna
-from pyasn1.codec.ber.decoder import decode  # type: ignore[import-untyped]
-from pyasn1.error import PyAsn1Error  # type: ignore[import-untyped]
-from pyasn1_modules import rfc5280  # type: ignore[import-untyped]
+from pyasn1.codec.ber.decoder import decode
+from pyasn1.error import PyAsn1Error
+from pyasn1.type import univ
+from pyasn1_modules import rfc5280
+
+_UNPARSED_NAMES: Final = univ.SequenceOf(componentType=univ.Any())
+"""The alternative names. With the schema of RFC 5280, one name with an umlaut would make all of them unreadable."""
+# The tags in DER.
+_DNS_NAME: Final = 0x82
+_IP_ADDRESS: Final = 0x87
+_OCTET_STRING: Final = b"\x04"
 
 
 @lru_cache(256)
@@ -50,12 +58,17 @@ def _list_hosts(fields: Any) -> list[str]:
     hosts = []
     for extension in fields["extensions"]:
         if extension["extnID"] == rfc5280.id_ce_subjectAltName:
-            for name in decode(extension["extnValue"], rfc5280.SubjectAltName())[0]:
-                if name.getName() == "dNSName":
-                    hosts.append(str(name.getComponent()))
-                elif name.getName() == "iPAddress":
-                    hosts.append(str(ip_address(bytes(name.getComponent()))))
+            for name in map(bytes, decode(extension["extnValue"], _UNPARSED_NAMES)[0]):
+                if name[0] == _DNS_NAME:
+                    hosts.append(_read_content(name).decode(errors="replace"))
+                elif name[0] == _IP_ADDRESS:
+                    hosts.append(str(ip_address(_read_content(name))))
     return hosts
+
+
+def _read_content(name: bytes) -> bytes:
+    """Return a name's octets without its tag and length."""
+    return bytes(decode(_OCTET_STRING + name[1:])[0])
 
 
 def _list_common_names(fields: Any) -> list[str]:

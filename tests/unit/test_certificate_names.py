@@ -71,6 +71,12 @@ class CertificateNameTests(SynchronousTestCase):
         empty = x509.UnrecognizedExtension(ExtensionOID.ISSUER_ALTERNATIVE_NAME, EMPTY_LIST)
         self.assert_hosts(make_certificate("other", empty, name_hosts("relay")), "relay", "other")
 
+    def test_name_with_a_raw_umlaut_does_not_spoil_the_others(self) -> None:
+        certificate = make_certificate("other", name_hosts("mXXller.example", "relay")).replace(
+            b"XXller", "üller".encode()
+        )
+        self.assert_hosts(certificate, "relay müller.example", "other")
+
     def test_certificate_with_unreadable_alternative_names_is_valid_for_no_host(self) -> None:
         damaged = x509.UnrecognizedExtension(ExtensionOID.SUBJECT_ALTERNATIVE_NAME, b"\x30\x05\x82")
         self.assert_hosts(make_certificate("relay", damaged), "", "relay", is_pinned=True)
