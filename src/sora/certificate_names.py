@@ -62,7 +62,9 @@ def _list_hosts(fields: Any) -> list[str]:
                 if name[0] == _DNS_NAME:
                     hosts.append(_read_content(name).decode(errors="replace"))
                 elif name[0] == _IP_ADDRESS:
-                    hosts.append(str(ip_address(_read_content(name))))
+                    # An entry of another length, such as a network, matches no host.
+                    octets = _read_content(name)
+                    hosts.append(str(ip_address(octets)) if len(octets) in (4, 16) else "")
     return hosts
 
 

@@ -1,6 +1,6 @@
 """Tests for which hosts the certificate of another server is valid."""
 
-from ipaddress import ip_address
+from ipaddress import ip_address, ip_network
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
@@ -76,6 +76,12 @@ class CertificateNameTests(SynchronousTestCase):
             b"XXller", "üller".encode()
         )
         self.assert_hosts(certificate, "relay müller.example", "other")
+
+    def test_network_matches_no_host_and_does_not_spoil_the_other_names(self) -> None:
+        network = x509.IPAddress(ip_network("10.0.0.0/8"))
+        for names, valid in (([network, x509.DNSName("relay")], "relay"), ([network], "")):
+            certificate = make_certificate("other", x509.SubjectAlternativeName(names))
+            self.assert_hosts(certificate, valid, "10.0.0.0 10.0.0.1 other", is_pinned=True)
 
     def test_certificate_with_unreadable_alternative_names_is_valid_for_no_host(self) -> None:
         damaged = x509.UnrecognizedExtension(ExtensionOID.SUBJECT_ALTERNATIVE_NAME, b"\x30\x05\x82")
