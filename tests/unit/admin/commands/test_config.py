@@ -116,10 +116,12 @@ class ConfigTests(CliTestCase):
             self.assertIn(f"error: relay.smtp_tls_ca_file: {self.folder / file}: ", line)
 
     def test_config_check_ignores_an_unused_ca_file_of_the_relay(self) -> None:
+        (self.folder / "junk.pem").write_text("junk")
         for setting in ("smtp_tls", "smtp_tls_verify"):
             relay = f'[relay]\ntype = "smtp"\nsmtp_host = "localhost:587"\n{setting} = false\n'
-            self.config.write_text(f'{relay}smtp_tls_ca_file = "none.pem"\n')
-            self.assertIn("valid", self.run_ok("config", "check", "--config", str(self.config)))
+            for file in ("none.pem", "junk.pem"):
+                self.config.write_text(f'{relay}smtp_tls_ca_file = "{file}"\n')
+                self.assertIn("valid", self.run_ok("config", "check", "--config", str(self.config)))
 
     def test_config_check_reports_a_key_that_does_not_match_its_certificate(self) -> None:
         (self.folder / "one").mkdir()

@@ -59,6 +59,12 @@ class RefusalCauseTests(ApiTestCase):
         problem = self.refused(409, "POST", "/accounts", {"email": "ann@two.example"}, key=key)
         self.assertEqual(problem["cause"], make_cause("addressTaken", address="ann@two.example"))
 
+    def test_unknown_member_of_a_group_and_one_of_another_domain_have_the_same_cause(self) -> None:
+        self.call_ok("PUT", "/groups/$staff@one.example")
+        for address in ("no@one.example", BEN):
+            problem = self.refused(404, "PATCH", "/groups/$staff@one.example", {"added_members": [address]})
+            self.assertEqual(problem["cause"], make_cause("unknownInDomain", address=address, domain="one.example"))
+
     def test_admin_page_has_a_text_with_all_values_for_each_cause_and_for_no_other(self) -> None:
         sources = (path.read_text() for path in OWN_FOLDER.parent.rglob("*.py"))
         named = {
