@@ -2,9 +2,14 @@
 
 from functools import partial
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
+import attrs
+
+from sora.administration.operations.connections import is_about_other_cell
 from sora.auth.login import SignedIn, is_sign_in_valid
 from sora.auth.usable_credentials import PAGE_PROTOCOL
+from sora.core.errors import Impossible
 from sora.core.process_requests import TallyFigures
 from sora.mail.account_settings import read_settings, restore_settings
 from sora.mail.mailbox.mailboxes import MailboxUseCases
@@ -73,6 +78,12 @@ class ConnectionTests(SupportCase):
         self.worker_replies["connections list"] = [{"total": 0, "connections": [], "requests": [row]}]
         listing = self.call_ok("GET", f"/connections/user/{ANN}")
         self.assertEqual((listing["connections"], listing["count"]), ([], 0))
+
+    def test_workers_of_a_former_release_name_no_cell_and_that_is_no_error(self) -> None:
+        self.services.storage.cell_router, self.services.storage.cell_name = Mock(), "two"
+        for answer, is_other in ((["one"], True), (Impossible("unknown request"), False)):
+            services = attrs.evolve(self.services, ask_processes=AsyncMock(side_effect=[answer]))
+            self.assertIs(self.successResultOf(is_about_other_cell(Mock(services=services))), is_other)
 
 
 class ProtocolTests(SupportCase):
