@@ -323,13 +323,18 @@ act_as_thief() {
 
 # submit_from SENDER FROM SUBJECT RECIPIENT...
 submit_from() {
+    hand_over "$@"
+    wait_for sh -c "sora-admin messages trace --sender $1 --recipient ${*: -1} | grep 'stored in'"
+}
+
+# The same, without waiting for the delivery.
+hand_over() {
     python3 - "$@" <<'END'
 import smtplib, sys
 sender, author, subject, *recipients = sys.argv[1:]
 with smtplib.SMTP("127.0.0.1", 25, "mail.example.net", source_address=("127.0.0.2", 0)) as smtp:
     smtp.sendmail(sender, recipients, f"From: {author}\r\nSubject: {subject}\r\n\r\nHello\r\n")
 END
-    wait_for sh -c "sora-admin messages trace --sender $1 --recipient ${*: -1} | grep 'stored in'"
 }
 
 receive_phishing() {
@@ -341,7 +346,7 @@ receive_phishing() {
 pick_forged_group() {
     local number
     for number in {1..200}; do
-        submit_from "bounce$number@mailer.example" billing@partner.example "Your order $number" ann@example.org
+        hand_over "bounce$number@mailer.example" billing@partner.example "Your order $number" ann@example.org
     done
     wait_for sh -c 'sora-admin messages remove --sender billing@partner.example --json 2> /dev/null | jq -e ".totals.copies == 203"'
     sora-admin messages remove --sender billing@partner.example --since 2h --json 2> /dev/null |
