@@ -37,7 +37,7 @@ make .venv/.ready-to-run
 """
 CHECK_LINKS: Final = r"""
 mkdir /root/unpacked; dpkg-deb --extract dist/sora_*.deb /root/unpacked; cd /root/unpacked/usr/share/doc/sora
-test -e README.md
+ls README.md CHANGELOG.md
 grep -rPo --include='*.md' '\]\(\K[^):# ]+(?=[#)])' . | while IFS=: read -r page link; do ls "${page%/*}/$link"; done
 """
 TRY_SERVER: Final = """
