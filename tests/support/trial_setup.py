@@ -1,5 +1,6 @@
 """Prepares a process for tests. This changes private parts of trial and Hypothesis, whose versions are fixed."""
 
+import imaplib
 import os
 import sys
 
@@ -29,6 +30,8 @@ def set_up_trial() -> None:
     providers._get_local_constants = Constants
     # Its table of Unicode takes three seconds, and each worker would make one in its own folder.
     set_hypothesis_home_dir(CHECKOUT / ".hypothesis")
+    # For the whole process, imaplib would allow ID only in the state in which a test first sends it.
+    imaplib.Commands["ID"] = ("NONAUTH", "AUTH", "SELECTED")
     _synctest.SynchronousTestCase.getSkip = _get_skip
     _synctest.SynchronousTestCase.run = _run_without_earlier_programs
     if sys.argv[0].endswith("workertrial.py"):

@@ -157,8 +157,6 @@ class FilterTests(ServiceTests):
         await in_thread(talk)
 
     async def test_imap_server_can_hide_the_idle_capability_from_proxied_clients_by_ja4_fingerprint(self) -> None:
-        # imaplib permanently remembers the state in which an extension command was first used.
-        self.patch(imaplib, "Commands", {name: states for name, states in imaplib.Commands.items() if name != "ID"})
         _, answers = await self.serve(BEHIND)
 
         def greeting(*values: bytes) -> bytes:
