@@ -207,14 +207,19 @@ wait_for_failed_order() {
 
 # ---------------------------------------------------------------- what users and senders do
 
-# submit_mail RECIPIENT SUBJECT: sends to Postfix as another server does.
-submit_mail() {
+# hand_over SENDER FROM SUBJECT RECIPIENT...: sends to Postfix as another server does.
+hand_over() {
     python3 - "$@" <<'END'
 import smtplib, sys
-recipient, subject = sys.argv[1:]
+sender, author, subject, *recipients = sys.argv[1:]
 with smtplib.SMTP("127.0.0.1", 25, "mail.example.net", source_address=("127.0.0.2", 0)) as smtp:
-    smtp.sendmail("eve@example.net", recipient, f"From: eve@example.net\r\nSubject: {subject}\r\n\r\nHello\r\n")
+    smtp.sendmail(sender, recipients, f"From: {author}\r\nSubject: {subject}\r\n\r\nHello\r\n")
 END
+}
+
+# submit_mail RECIPIENT SUBJECT
+submit_mail() {
+    hand_over eve@example.net eve@example.net "$2" "$1"
 }
 
 send_mail() {
@@ -321,20 +326,10 @@ act_as_thief() {
     sora-admin acl grant --email bob@example.org --mailbox INBOX --identifier ann@example.org --rights read
 }
 
-# submit_from SENDER FROM SUBJECT RECIPIENT...
+# Like hand_over, and waits for the delivery.
 submit_from() {
     hand_over "$@"
     wait_for sh -c "sora-admin messages trace --sender $1 --recipient ${*: -1} | grep 'stored in'"
-}
-
-# The same, without waiting for the delivery.
-hand_over() {
-    python3 - "$@" <<'END'
-import smtplib, sys
-sender, author, subject, *recipients = sys.argv[1:]
-with smtplib.SMTP("127.0.0.1", 25, "mail.example.net", source_address=("127.0.0.2", 0)) as smtp:
-    smtp.sendmail(sender, recipients, f"From: {author}\r\nSubject: {subject}\r\n\r\nHello\r\n")
-END
 }
 
 receive_phishing() {
