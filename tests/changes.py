@@ -28,3 +28,8 @@ def list_changed_files(base: str) -> list[str]:
     tracked = _ask_git("diff", "-z", "--name-only", "--no-renames", base)
     untracked = _ask_git("ls-files", "-z", "--others", "--exclude-standard")
     return sorted(filter(None, f"{tracked}\0{untracked}".split("\0")))
+
+
+def count_commits() -> int:
+    """Return the number of commits up to HEAD, or 0 without git's history."""
+    return int(_ask_git("rev-list", "--count", "HEAD") or 0)
