@@ -5,7 +5,7 @@ import { changed, focusSoon, when } from "./page.js";
 import { listPasskeys, SignInRequests } from "./webmail/sign-in/requests.js";
 import { html } from "./webmail/templates.js";
 import { t } from "./webmail/texts/texts.js";
-import { watchWork } from "./webmail/unfinished-work.js";
+import { sendChange, watchWork } from "./webmail/unfinished-work.js";
 
 const PATH = "dashboard/session";
 const PASSWORD_HELP = document.querySelector("meta[name=password-help]").content;
@@ -160,6 +160,6 @@ export async function askForSignIn(onSignedIn, trial) {
 
 /** End the session on the server; throws `Refusal`. */
 export async function endSession() {
-  const answer = await fetch(PATH, { method: "DELETE" }).catch(() => null);
+  const answer = await sendChange(null, (keepalive) => fetch(PATH, { method: "DELETE", keepalive })).catch(() => null);
   if (!answer?.ok) throw new Refusal(409, t("sign-out.failed"));
 }

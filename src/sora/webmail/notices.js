@@ -1,7 +1,7 @@
 // Short messages at the edge of the page, with an action such as "Undo".
 //
 // There is one undo, and the visible notice holds it. Its button and the key do the same, once. When the notice is closed
-// or replaced, nothing can be undone.
+// or replaced, nothing can be undone. An undo that fails is offered again.
 
 import { changed, state } from "./store.js";
 import { t } from "./texts/texts.js";
@@ -30,16 +30,18 @@ export function notify(notice) {
 /**
  * Tell the user what was done, with a button that undoes it.
  * @param {string} text
- * @param {() => unknown} undo
+ * @param {() => unknown} undo after a failure, shows the reason as a notice and returns false; it can then be repeated
  * @param {{isLasting?: boolean, label?: string}} [options]
  */
 export function offerUndo(text, undo, { isLasting = false, label = t("action.undo") } = {}) {
-  const act = () => {
+  const act = async () => {
     // The button is still there until the next frame.
-    if (state.notice?.act !== act) return undefined;
+    if (state.notice?.act !== act) return;
     if (state.job) return offerUndo(t("many.busy"), undo, { isLasting, label });
     closeNotice();
-    return undo();
+    if ((await undo()) !== false) return;
+    const reason = state.notice?.isUndo ? "" : (state.notice?.text ?? "");
+    offerUndo(`${t("many.not-undone")} ${reason}`.trim(), undo, { isLasting: true, label });
   };
   notify({ text, label, act, isUndo: true, isLasting });
 }

@@ -6,13 +6,14 @@ import { notify } from "./notices.js";
 import { SignInRequests } from "./sign-in/requests.js";
 import { changed, state } from "./store.js";
 import { t } from "./texts/texts.js";
-import { hasUnfinishedWork } from "./unfinished-work.js";
+import { hasUnfinishedWork, sendChange, waitForSentChanges } from "./unfinished-work.js";
 import { askToConfirm } from "./views/confirm.js";
 import { forgetOtherCopies } from "./writing/local-copies.js";
 import { closeDraft } from "./writing/saving.js";
 
 const SIGN_IN_PATH = "/webmail/session";
 const FORGETTING = 500; // milliseconds that signing out waits for the removal of notifications
+const FINISHING = 3_000; // milliseconds that it waits for changes on their way, before it asks
 
 /** What is stored while somebody is signed in, so that the page need not ask the server for that. */
 const MARK = "signed-in";
@@ -82,12 +83,16 @@ function renewSignIn(password) {
   return signIn(state.address, password, localStorage.getItem(MARK) === STAYS).catch(() => askForSignIn(pending.reason));
 }
 
+const waitAtMost = (time, task) => Promise.race([task, new Promise((resolve) => setTimeout(resolve, time))]);
+
 /** Sign out here, or on all devices. Nothing of the mail stays in any tab of this browser. */
 export async function signOut({ everywhere = false } = {}) {
   const questions = [state.recoveryCodes.length && "confirm.codes", !(await closeDraft()) && "confirm.unsaved"].filter(Boolean);
+  await waitAtMost(FINISHING, waitForSentChanges());
   if (!questions.length && hasUnfinishedWork()) questions.push("confirm.unfinished");
   for (const key of questions) if (!(await askToConfirm(t(key), t("confirm.unsaved-do")))) return;
-  const answer = await ask(SIGN_IN_PATH + (everywhere ? "?everywhere" : ""), { method: "DELETE" }).catch(() => null);
+  const url = SIGN_IN_PATH + (everywhere ? "?everywhere" : "");
+  const answer = await sendChange(null, (keepalive) => ask(url, { method: "DELETE", keepalive })).catch(() => null);
   if (!answer?.ok) {
     notify({ text: t("sign-in.not-ended") });
     return;
@@ -95,7 +100,7 @@ export async function signOut({ everywhere = false } = {}) {
   localStorage.removeItem(MARK);
   localStorage.removeItem(STORED_ACCOUNT);
   // Notifications show senders and subjects. The push service may be slow to answer, and the page must not stay for that.
-  await Promise.race([forgetNotifications().catch(() => {}), new Promise((resolve) => setTimeout(resolve, FORGETTING))]);
+  await waitAtMost(FORGETTING, forgetNotifications().catch(() => {}));
   followOtherTabs();
 }
 

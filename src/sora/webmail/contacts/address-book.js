@@ -170,10 +170,10 @@ export function makeMemberPatch(group, uids, isMember) {
   return Object.fromEntries(uids.map((uid) => [`members/${uid.replaceAll("~", "~0").replaceAll("/", "~1")}`, isMember || null]));
 }
 
-/** Call ContactCard/set and return its answer. Throws `MethodError` also if one card is refused. */
-export async function changeCards(changes) {
+/** Call ContactCard/set with each argument, in one request, and return the first answer. Throws as `changeObjects` does. */
+export async function changeCards(...changes) {
   try {
-    return (await changeObjects(["ContactCard/set", changes]))[0];
+    return (await changeObjects(...changes.map((one) => ["ContactCard/set", one])))[0];
   } finally {
     await refreshCards().catch(() => {});
   }

@@ -10,11 +10,13 @@ export function describeContactFailure(error) {
   return error.type === "tooLarge" ? t("contacts.too-large") : describeFailure(error);
 }
 
-/** Do something with the address book, and show a notice if it fails. */
+/** Do something with the address book, and show a notice if it fails. Returns whether it was done. */
 export async function attemptChange(act) {
   try {
     await act();
+    return true;
   } catch (error) {
     notify({ text: describeContactFailure(error) });
+    return false;
   }
 }

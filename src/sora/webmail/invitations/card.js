@@ -53,7 +53,8 @@ async function sendAnswer(email, shown, answer) {
   sending.add(event);
   changed();
   try {
-    notify({ text: t("invitation.answered", { address: joinAddresses(await answerEvent(email, shown, answer)) }) });
+    const { to, remark } = await answerEvent(email, shown, answer);
+    notify({ text: `${t("invitation.answered", { address: joinAddresses(to) })} ${remark}`.trim(), isLasting: Boolean(remark) });
   } catch (error) {
     const reason = describeFailure(error);
     notify({ text: error instanceof Unreachable ? t("write.perhaps-sent") : t("write.not-sent", { reason }) });

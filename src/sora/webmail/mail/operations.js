@@ -21,13 +21,18 @@ const STAR_COLOURS = ["$mailflagbit0", "$mailflagbit1", "$mailflagbit2"];
 const SPAM_KEYWORDS = [["$junk", "$notjunk"], ["junk", "nonjunk"]];
 
 /** Return the operation that sets a keyword or takes it away, where the user may. @returns {Operation} */
-export function marking(keyword, isSet) {
-  const isDue = (email) => Boolean(email.keywords[keyword]) !== isSet && hasRight(email, findKeywordRight(keyword));
+export const marking = (keyword, isSet) => markingAll(new Map([[keyword, isSet]]));
+
+/** Return the operation that does so for several keywords at once. @param {Map<string, boolean>} wishes @returns {Operation} */
+export function markingAll(wishes) {
+  const listDue = (email) =>
+    [...wishes].filter(([name, isSet]) => Boolean(email.keywords[name]) !== isSet && hasRight(email, findKeywordRight(name)));
   const makeChange = (email) => {
-    const colours = keyword === "$flagged" && !isSet ? STAR_COLOURS.filter((one) => email.keywords[one]) : [];
-    return { keywords: Object.fromEntries([keyword, ...colours].map((one) => [one, isSet || null])) };
+    const keywords = Object.fromEntries(listDue(email).map(([keyword, isSet]) => [keyword, isSet || null]));
+    if (keywords.$flagged === null) for (const colour of STAR_COLOURS) if (email.keywords[colour]) keywords[colour] = null;
+    return { keywords };
   };
-  return (emails, undoSteps) => patchEmails(emails.filter(isDue), makeChange, undoSteps);
+  return (emails, undoSteps) => patchEmails(emails.filter((email) => listDue(email).length), makeChange, undoSteps);
 }
 
 /**
@@ -87,16 +92,19 @@ export function destroying(source) {
 
 /** Bring back Emails that were deleted for good. The news of the server shows them. */
 async function restoreEmails(emailIds, source) {
-  // The server finds them by the name that their mailbox has now.
-  await loadMailboxes();
-  const place = source && { mailboxName: mailboxPath(state.mailboxes.get(source.id) ?? source) };
+  const nameSource = () => source && mailboxPath(state.mailboxes.get(source.id) ?? source);
+  const mailboxName = nameSource();
   for (let first = 0; first < emailIds.length; first += RESTORED_MAX) {
     await changeObjects(
-      ["DeletedEmail/query", { filter: { emailIds: emailIds.slice(first, first + RESTORED_MAX), ...place } }],
+      ["DeletedEmail/query", { filter: { emailIds: emailIds.slice(first, first + RESTORED_MAX), mailboxName } }],
       ["DeletedEmail/restore", { "#ids": from(0, "/ids") }],
     );
   }
-  if ((await readPlaces(emailIds)).size < emailIds.length) throw new MethodError("notFound");
+  if ((await readPlaces(emailIds)).size === emailIds.length) return;
+  // The server finds them by the name that their mailbox has now.
+  await loadMailboxes();
+  if (nameSource() === mailboxName) throw new MethodError("notFound");
+  await restoreEmails(emailIds, source);
 }
 
 /** Copy Emails, and remove each original only when its copy exists. */

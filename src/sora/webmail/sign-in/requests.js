@@ -1,6 +1,9 @@
-// The steps of a sign-in, and changes of second factors. The admin page uses this module too, so it imports nothing.
+// The steps of a sign-in, and changes of second factors. The admin page uses this module too.
+
+import { sendChange } from "../unfinished-work.js";
 
 const PATIENCE = 60_000; // milliseconds that an answer may take
+const CHANGES = ["add-factor", "remove-factor", "renew-codes"];
 /** The key under which a tab remembers its place while the user is at the provider. */
 const PLACE = "place-before-provider";
 
@@ -59,9 +62,12 @@ export class SignInRequests {
     const body = JSON.stringify({ action, address: step?.address, token: step?.token, page, ...members });
     const headers = { "Content-Type": "application/json" };
     let answer, content;
-    try {
-      answer = await fetch(this.path, { method: "POST", headers, body, signal: AbortSignal.timeout(PATIENCE) });
+    const post = async (keepalive) => {
+      answer = await fetch(this.path, { method: "POST", headers, body, keepalive, signal: AbortSignal.timeout(PATIENCE) });
       content = await answer.json();
+    };
+    try {
+      await (CHANGES.includes(action) ? sendChange(body, post) : post(false));
     } catch (error) {
       throw new StepFailed(0, "Unreachable", String(error));
     }

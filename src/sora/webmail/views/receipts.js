@@ -9,6 +9,7 @@ import { notify } from "../notices.js";
 import { changed, state } from "../store.js";
 import { html, nothing } from "../templates.js";
 import { t } from "../texts/texts.js";
+import { describeFollowUp } from "../writing/sending.js";
 import { icon } from "./icons.js";
 
 /** The keyword that tells all mail programs not to ask again (RFC 3503). */
@@ -35,7 +36,8 @@ async function sendReceipt(email) {
     const refused = answer.notSent?.receipt;
     if (refused && refused.type !== "mdnAlreadySent") throw new MethodError(refused.type, refused.description);
     email.keywords = { ...email.keywords, [DECIDED]: true };
-    notify({ text: t("receipt.sent") });
+    const remark = describeFollowUp("write.not-noted", answer.followUpError);
+    notify({ text: `${t("receipt.sent")} ${remark}`.trim(), isLasting: Boolean(remark) });
   } catch (error) {
     notify({ text: t("write.not-sent", { reason: describeFailure(error) }) });
   }

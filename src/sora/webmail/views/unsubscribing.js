@@ -4,6 +4,7 @@ import { ask } from "../jmap/connection.js";
 import { html, nothing } from "../templates.js";
 import { notify } from "../notices.js";
 import { t } from "../texts/texts.js";
+import { sendChange } from "../unfinished-work.js";
 import { actOnce } from "./gestures.js";
 
 const ONE_CLICK = /^\s*List-Unsubscribe=One-Click\s*$/i;
@@ -18,8 +19,8 @@ function findTarget(email) {
 async function unsubscribe(email, target) {
   let isDone = false;
   try {
-    const answer = await ask("/webmail/unsubscribe", { method: "POST", body: JSON.stringify({ emailId: email.id }) });
-    isDone = answer.ok;
+    const body = JSON.stringify({ emailId: email.id });
+    isDone = (await sendChange(body, (keepalive) => ask("/webmail/unsubscribe", { method: "POST", body, keepalive }))).ok;
   } catch {
     // The notice says it.
   }
