@@ -97,6 +97,10 @@ export class AccountAccess {
     this.entries = this.entries.filter((one) => !kinds.includes(one.kind));
   }
 
+  forgetConnections(protocol) {
+    this.entries = this.entries.filter((one) => one.kind !== "connection" || !one.traits.includes(protocol));
+  }
+
   async resetFactors() {
     if (!(await askToConfirm(t("access.reset-ask", { email: this.email }), t("access.reset"), t("access.reset-about"))))
       return "";
@@ -105,8 +109,9 @@ export class AccountAccess {
     return `${t("access.reset-done")} ${this.lastingPasswords}`;
   }
 
+  /** End entries of one kind. */
   async endEntries(entries) {
-    for (const { kind, id } of entries) await call("endAccess", {}, { ids: [this.email], body: { kind, id } });
+    await call("endAccess", {}, { ids: [this.email], body: { kind: entries[0].kind, ids: entries.map((one) => one.id) } });
     await (entries.some((one) => FORM_KINDS.includes(one.kind)) ? this.reload() : this.load());
     this.entries = this.entries.filter((one) => !entries.some(({ kind, id }) => kind === "connection" && id === one.id));
     return [t("done"), ...takeWarnings()].join(" ");
@@ -147,22 +152,17 @@ export class AccountAccess {
       ${when(credentials.length, () => html`<h3 class="part">${t("secure.credentials")}</h3>${itemList(credentials.map(choice))}`)}
       ${part("secure.ends", ending)}${part("secure.review", staying)}`;
     if (!(await askToConfirm(t("secure.ask", { email: this.email }), t("secure.do"), content))) return "";
-    const ids = [this.email];
-    const { ended, to_review: reviewed, stopped_mail: stopped, credentials_left: count } = await call("secure", {}, { ids });
+    const done = await call("secure", {}, { ids: [this.email], body: { credentials: [...ticked] } });
+    const { ended, to_review: reviewed, stopped_mail: stopped, credentials_left: count } = done;
     // A password that is still shown has ended too.
     showPassword(this.email);
-    const found = reviewed.filter((one) => one.kind === "credential");
-    const left = [];
-    for (const one of found) {
-      // One that cannot be ended is named with those that were not ticked.
-      const ending = ticked.has(one.id) && call("endAccess", {}, { ids, body: { kind: one.kind, id: one.id } });
-      if (!ending || !(await ending.catch(() => false))) left.push(one);
-    }
+    // One that cannot be ended is named with those that were not ticked.
+    const left = reviewed.filter((one) => one.kind === "credential");
     takeWarnings();
     await this.reload();
     const rest = new Set(reviewed.filter((one) => one.kind !== "credential").map((one) => nameEntry(readEntry(one))));
     const notes = [
-      ...warnOfCredentials(left, found.length ? 0 : count),
+      ...warnOfCredentials(left, count),
       t("secure.done"),
       ended.some((one) => one.kind === "script") && t("secure.filters-off"),
       stopped > 0 && t("secure.mail-stays"),

@@ -1,8 +1,8 @@
-"""Operations on the list of an account's access: show it, end one entry, and secure the account."""
+"""Operations on the list of an account's access: show it, end its entries, and secure the account."""
 
 # ruff: noqa: RUF009  the calls declare attrs fields
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
@@ -21,12 +21,13 @@ from sora.administration.server_credentials import (
 )
 from sora.core.access_kinds import SERVER_KINDS, AccessKind
 from sora.core.account_states import AccountState
+from sora.core.address import format_names
 from sora.core.errors import Impossible, Temporary
 from sora.core.process_requests import CONNECTIONS_KICK, ConnectionFilter
 from sora.mail.access.entries import MEMBER, UNKNOWN_MAKER, AccessEntry, select_entries
 from sora.rest.operation import OperationList, body, query
 from sora.rest.problem import RequestProblem
-from sora.rest.value_kinds import DATE_TIME, AuditRule, choice, text
+from sora.rest.value_kinds import DATE_TIME, AuditRule, choice, list_of, text
 from sora.self_service.connections import OpenConnections, find_open_connections
 from sora.storage.interfaces.accounts import AccountChangeScope, AccountRow, AccountStatus
 from sora.storage.interfaces.forwards import ForwardSummary
@@ -38,6 +39,8 @@ if TYPE_CHECKING:
 
 OPERATIONS = OperationList()
 _RECORDED_ENTRIES_MAX: Final = 50
+_ENTRY_ID: Final = text(0, 2_000, audit=AuditRule.VALUE)
+_ENTRY_IDS: Final = list_of(_ENTRY_ID, 1_000)
 RUNNING_REQUESTS_TIME: Final = 2.0
 """Seconds until securing looks a second time.
 
@@ -127,33 +130,49 @@ async def list_access(caller: AdministrationCaller, command: OneAccount) -> Acco
 @attrs.frozen
 class EndAccess(OneAccount):
     kind: AccessKind = body(choice(AccessKind), "The entry's kind.")
-    id: str = body(text(0, 2_000, audit=AuditRule.VALUE), "The entry's id; empty for a kind with only one.", "")
+    id: str = body(_ENTRY_ID, "The entry's id; empty for a kind with only one.", "")
+    ids: tuple[str, ...] = body(_ENTRY_IDS, "The ids of several entries of that kind.", ())
 
 
 @OPERATIONS.add("POST", "/accounts/{email}/access/end", also_recorded_as=("accounts end-access",))
 async def end_access(caller: AdministrationCaller, command: EndAccess) -> AccessEntry:
-    """End one entry of the list that has `can_end`, and return it as it was. No text is deleted.
+    """End entries of the list that have `can_end`, and return the first as it was. No text is deleted.
 
-    The entry `sender` of a team's member ends the whole membership.
+    The entry `sender` of a team's member ends the whole membership. Of several `ids`, those that the list no longer has
+    are named in a notice, and the others end.
     """
     from sora.mail.access.ending import end_entry
 
+    ids = list(dict.fromkeys(filter(None, (command.id, *command.ids)))) or [""]
     row = await caller.find_account_to_open(command.email)
     connections = await _find_connections(caller, row)
     credentials = await list_server_credentials(caller) if caller.is_provider and command.kind in SERVER_KINDS else ()
 
-    async def end(store: AccountTransaction) -> AccessEntry:
+    async def end(store: AccountTransaction) -> list[AccessEntry]:
         listing = _make_listing(caller, store, row, connections, credentials)
-        for entry in await listing.list_entries({command.kind}.intersection(_list_visible_kinds(caller))):
-            if entry.id == command.id:
-                if entry.kind is AccessKind.PASSWORD and entry.is_on:
-                    refuse_own_account(caller, row)
-                if entry.kind not in (AccessKind.CONNECTION, AccessKind.CREDENTIAL):
-                    await end_entry(listing, entry)
-                return entry
-        raise RequestProblem(HTTPStatus.NOT_FOUND, f"{row.address} has no such entry: list its access again")
+        listed = await listing.list_entries({command.kind}.intersection(_list_visible_kinds(caller)))
+        by_id = {entry.id: entry for entry in reversed(listed)}
+        entries = [by_id[id] for id in ids if id in by_id]
+        if not entries:
+            raise RequestProblem(HTTPStatus.NOT_FOUND, f"{row.address} has no such entry: list its access again")
+        for entry in entries:
+            if entry.kind is AccessKind.PASSWORD and entry.is_on:
+                refuse_own_account(caller, row)
+            if entry.kind not in (AccessKind.CONNECTION, AccessKind.CREDENTIAL):
+                await end_entry(listing, entry)
+        return entries
 
     ended = await caller.services.store.change_accounts(end, AccountChangeScope(account=row.id))
+    for entry in ended:
+        await _finish_ending(caller, row, entry, credentials)
+    _mention_missing(caller, row, ids, ended)
+    return ended[0]
+
+
+async def _finish_ending(
+    caller: AdministrationCaller, row: AccountRow, ended: AccessEntry, credentials: Sequence[ServerCredential]
+) -> None:
+    """End an entry that the account's transaction does not reach, and say what else has ended with an entry."""
     if ended.kind is AccessKind.CONNECTION:
         await caller.services.ask_processes(CONNECTIONS_KICK, ConnectionFilter(name=ended.name, session=ended.id))
         caller.notices.add("its client can connect again while its password is valid")
@@ -165,7 +184,14 @@ async def end_access(caller: AdministrationCaller, command: EndAccess) -> Access
         caller.notices.add(f"{ended.name} is no longer a member of {row.address}, and has lost its folders too")
     elif ended.kind is AccessKind.SCRIPT and ended.is_on:
         caller.notices.add("all rules of this script are off, also any blocked senders in it")
-    return ended
+
+
+def _mention_missing(
+    caller: AdministrationCaller, row: AccountRow, ids: Iterable[str], found: Sequence[AccessEntry]
+) -> None:
+    known = {entry.id for entry in found}
+    if missing := [id for id in ids if id not in known]:
+        caller.notices.add(f"not ended, because the list of {row.address} lacks it: {format_names(missing)}")
 
 
 @attrs.frozen
@@ -188,6 +214,7 @@ class SecureAccount(OneAccount):
     made_since: datetime | None = body(
         DATE_TIME, "Also end the credentials of the server that the account has made or changed since then.", None
     )
+    credentials: tuple[str, ...] = body(_ENTRY_IDS, "Also end the entries of the kind `credential` with these ids.", ())
 
 
 @OPERATIONS.add("POST", "/accounts/{email}/secure", also_recorded_as=("accounts secure",))
@@ -196,7 +223,7 @@ async def secure_account(caller: AdministrationCaller, command: SecureAccount) -
 
     No text is deleted. Scripts and the automatic reply are switched off, and waiting mail is stopped. The answer takes
     two seconds, because it also stops what running deliveries still redirect. API keys, masters, administrators and
-    webhooks that go back to the account end only by `made_since`, and only for the provider.
+    webhooks that go back to the account end only by `credentials` or `made_since`, and only for the provider.
     """
     from sora import aio
     from sora.mail.access.ending import end_ways_of_thief
@@ -219,15 +246,22 @@ async def secure_account(caller: AdministrationCaller, command: SecureAccount) -
         listing = _make_listing(caller, store, row, OpenConnections((), is_complete=False))
         return await end_ways_of_thief(listing, await listing.list_entries(_list_visible_kinds(caller)))
 
+    def is_recent(credential: ServerCredential) -> bool:
+        return command.made_since is not None and credential.entry.is_made_since(row.permanent_id, command.made_since)
+
     scope = AccountChangeScope(account=row.id)
     first = await caller.services.store.change_accounts(secure, scope)
     _record_ended(caller, first.ended)
+    named = list[AccessEntry]()
+    if command.credentials:
+        # Before the pause, in which a thief's key could activate the account again.
+        named, kept = await _end_credentials(caller, row, lambda one: one.id in command.credentials)
+        _mention_missing(caller, row, command.credentials, (*named, *kept) if caller.is_provider else ())
     await aio.sleep(caller.services.clock, RUNNING_REQUESTS_TIME)
     late = await caller.services.store.change_accounts(end_late_ways, scope)
     _record_ended(caller, late.ended)
-    revoked, left = await _end_credentials(caller, row, command.made_since)
-    _record_ended(caller, revoked)
-    ended = tuple({(one.kind, one.id): one for one in (*first.ended, *late.ended, *revoked)}.values())
+    revoked, left = await _end_credentials(caller, row, is_recent)
+    ended = tuple({(one.kind, one.id): one for one in (*first.ended, *named, *late.ended, *revoked)}.values())
     if select_entries(ended, AccessKind.SCRIPT):
         caller.notices.add("all scripts are off, also the owner's own filters and blocked senders")
     if any("being_sent" in entry.traits for entry in ended):
@@ -238,22 +272,22 @@ async def secure_account(caller: AdministrationCaller, command: SecureAccount) -
 
 
 async def _end_credentials(
-    caller: AdministrationCaller, row: AccountRow, since: datetime | None
+    caller: AdministrationCaller, row: AccountRow, is_due: Callable[[ServerCredential], bool]
 ) -> tuple[list[AccessEntry], list[AccessEntry]]:
-    """End what an account has made or changed since some time. Returns those entries, and the credentials left."""
+    """End some of the credentials that go back to an account. Returns their entries, and those that are left."""
     credentials = await list_server_credentials(caller)
     before = select_entries(list_credential_entries(caller, row, credentials), AccessKind.CREDENTIAL)
     ended = set[str]()
-    for credential in credentials if since and caller.is_provider else ():
+    for credential in credentials if caller.is_provider else ():
         try:
-            if credential.entry.is_made_since(row.permanent_id, since) and any(
-                one.id == credential.id for one in before
-            ):
+            if is_due(credential) and any(one.id == credential.id for one in before):
                 await end_credential(caller, credential)
                 ended.add(credential.id)
         except RequestProblem as refusal:
             caller.notices.add(refusal.detail)
-    return [one for one in before if one.id in ended], [one for one in before if one.id not in ended]
+    revoked = [one for one in before if one.id in ended]
+    _record_ended(caller, revoked)
+    return revoked, [one for one in before if one.id not in ended]
 
 
 def _record_ended(caller: AdministrationCaller, entries: Sequence[AccessEntry]) -> None:

@@ -1,6 +1,8 @@
 """Tests of API keys, masters, administrators and webhooks in the list of access, and when an account is secured."""
 
+import json
 from typing import Any
+from urllib.parse import unquote
 
 from sora.administration.caller import EnabledFeatures
 from tests.unit.servers.admin_api.access_case import ANN, BOB, BOSS, AccessCase
@@ -70,10 +72,25 @@ class OwnCredentialTests(AccessCase):
         self.assertEqual((list_ids(done["to_review"]), done["credentials_left"]), (left, 1))
         self.assertEqual(list_ids(self.list_entries("credential")), left)
 
+    def test_securing_ends_the_named_credentials_but_none_of_somebody_else(self) -> None:
+        self.act_as_thief()
+        self.call_ok("POST", "/api-keys", {"name": "ours"})
+        answer = self.call("POST", SECURE, {"credentials": ["api_key:old", "master:spy", "api_key:ours"]})
+        done, left = json.loads(answer.body), [f"administrator:{ANN}", "api_key:second", "webhook:crm"]
+        self.assertEqual(list_ids(done["ended"]), ["api_key:old", "master:spy"])
+        self.assertEqual((list_ids(done["to_review"]), done["credentials_left"]), (left, 3))
+        self.assertIn("lacks it: api_key:ours", unquote(answer.headers["sora-notice"]))
+        self.refused(401, "GET", "/accounts", key=self.old_key)
+        self.assertIn("ours", str(self.call_ok("GET", "/api-keys")))
+
+    def test_refused_securing_ends_no_credential(self) -> None:
+        self.refused(409, "POST", SECURE, {"credentials": ["api_key:old"]}, **self.as_bob)
+        self.call_ok("GET", "/accounts", key=self.old_key)
+
     def test_domain_administrator_learns_only_the_number_and_ends_none(self) -> None:
         began = self.act_as_thief()
         self.call_ok("DELETE", f"/administrators/{BOB}")
-        done = self.call_ok("POST", SECURE, {"made_since": began}, **self.sign_as(ANN))
+        done = self.call_ok("POST", SECURE, {"made_since": began, "credentials": ["api_key:old"]}, **self.sign_as(ANN))
         self.assertEqual((list_ids(done["to_review"] + done["ended"]), done["credentials_left"]), ([], 5))
         entry = {"kind": "credential", "id": "api_key:old"}
         self.refused(404, "POST", f"/accounts/{BOB}/access/end", entry, **self.sign_as(ANN))
