@@ -79,8 +79,8 @@ class DeliveryTracer:
             reasons, members = delivery.reasons, delivery.members
         make = partial(_make_record, arrived_at, find_queue_id(raw), message_id, author, envelope)
         for target, outcome in zip(targets, outcomes, strict=True):
-            address = target.full_address
-            self._ledger.record(partial(make, target, outcome, reasons.get(address, ()), members.get(address, ())))
+            route = target.route
+            self._ledger.record(partial(make, target, outcome, reasons.get(route, ()), members.get(route, ())))
 
     def record_outgoing(self, mail: OutgoingMessage, content: bytes, fate: DeliveryFate, relay: str, text: str) -> None:
         """Record that a queued message was sent, with the relay's reply as `text`, or was given up, with the reason."""

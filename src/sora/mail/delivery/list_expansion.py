@@ -1,4 +1,4 @@
-"""Finds everybody to whom the forwards of a message's recipients lead. Nothing is stored or queued here.
+"""Finds everybody to whom the forward of one recipient leads, and by which routes. Nothing is stored or queued here.
 
 The filters of a forwarding account decide whether its forward applies, so they run now. Their decision is carried out
 later, by `list_delivery.py`.
@@ -17,10 +17,9 @@ from sora.core.errors import AccountMoved, AddressPassesOn, SoraError, Temporary
 from sora.core.ids import AccountId, PermanentId
 from sora.mail.delivery.forwards import TARGETS_AT_ONCE, ForwardRules, find_holders, locate_holder
 from sora.mail.delivery.message_delivery import MessageDelivery
-from sora.mail.filing_decision import DeliveryTarget, FilingDecision
+from sora.mail.filing_decision import DeliveryTarget, FilingDecision, Route
 from sora.mail.filtering.redirects import RedirectRules, has_returned
 from sora.mail.filtering.script_facts import is_marked_as_spam, make_remembered_key
-from sora.mail.filtering.script_outcome import HEADER_READ_MAX
 from sora.sieve.message import ScriptMessage
 from sora.storage.interfaces.accounts import AccountStore, RecipientRow, describe_undecided_address
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
@@ -129,44 +128,53 @@ class ExpandedForward:
     """None if the filters leave nothing to forward, or if an earlier attempt has forwarded the message."""
 
 
-class ListExpansion:
-    """The accounts that get one message, each of them once."""
+def make_forwarded_key(delivery: MessageDelivery, original_recipient: str) -> bytes:
+    """Return the key that an account remembers while its targets have a message, and only its own copy is missing."""
+    return make_remembered_key("forwarded", delivery.bodies.original.hash.hex(), original_recipient)
 
-    def __init__(self, services: ForwardingServices, delivery: MessageDelivery) -> None:
+
+class ListExpansion:
+    """The routes from one recipient of the envelope, or from one queued copy, each of them once."""
+
+    def __init__(self, services: ForwardingServices, delivery: MessageDelivery, header: ScriptMessage) -> None:
         self._services = services
         self._delivery = delivery
-        original = delivery.bodies.original
-        self.header = ScriptMessage(original.raw[:HEADER_READ_MAX])
-        self.forwarded_key = make_remembered_key("forwarded", original.hash.hex())
-        """An account remembers this key while its targets have the message, and only its own copy is missing."""
-        self.accounts: dict[AccountId, DeliveryTarget] = {}
+        self._header = header
+        self._expanded_lists: dict[AccountId, DeliveryTarget] = {}
+        self.routes: dict[Route, DeliveryTarget] = {}
         self.forwards: list[ExpandedForward] = []
         """Each forward comes after those that it leads to."""
-        self.failures: dict[AccountId, SoraError] = {}
+        self.failures: dict[Route, SoraError] = {}
         """The forwards that cannot be expanded now."""
 
-    async def add_accounts(self, targets: Sequence[DeliveryTarget], path: tuple[PermanentId, ...] = ()) -> None:
-        """Add accounts, and all those that their forwards lead to."""
-        for target in targets:
-            account, forward = target.recipient.account, target.recipient.forward
-            if account in self.accounts:
+    async def add_accounts(
+        self, targets: Sequence[DeliveryTarget], path: tuple[PermanentId, ...] = ()
+    ) -> list[DeliveryTarget]:
+        """Add accounts, and all those that their forwards lead to. Return the entry of `routes` for each target."""
+        entries = []
+        for named in targets:
+            target = self._expanded_lists.get(named.recipient.account, named)
+            entries.append(target)
+            if (route := target.route) in self.routes:
                 continue
-            self.accounts[account] = target
-            if forward is not None:
+            self.routes[route] = target
+            if (forward := target.recipient.forward) is not None:
                 try:
                     self.forwards.append(await self._expand_forward(target, forward, path))
                 except SoraError as error:
-                    self.failures[account] = error
+                    self.failures[route] = error
+        return entries
 
     async def _expand_forward(
         self, owner: DeliveryTarget, forward: ForwardRow, path: tuple[PermanentId, ...]
     ) -> ExpandedForward:
         row, received = owner.recipient, self._delivery.write_received_field(owner)
         decision = await self._delivery.run_filters(owner, received)
-        scripts = self._services.redirects.scripts
-        if not decision.copies or await scripts.find_remembered_keys(row.account, [self.forwarded_key]):
+        scripts, original = self._services.redirects.scripts, owner.original_recipient or owner.envelope_recipient
+        forwarded_key = make_forwarded_key(self._delivery, original)
+        if not decision.copies or await scripts.find_remembered_keys(row.account, [forwarded_key]):
             return ExpandedForward(owner, forward, received, decision, None)
-        targets = ExpandedTargets((*path, row.permanent_id), owner.original_recipient or owner.envelope_recipient, row)
+        targets = ExpandedTargets((*path, row.permanent_id), original, row)
         targets.is_for_one = not forward.is_list and len(forward.targets) == 1
         targets.has_relay = self._services.rules.has_relay
         targets.obstacle = self._find_obstacle(row, forward, decision, len(path))
@@ -177,7 +185,9 @@ class ListExpansion:
                 targets.relay_other_domains(row.address)
             if decision.blocked_as:
                 targets.pass_on_block(row, decision.blocked_as)
-            await self.add_accounts(targets.here, targets.path)
+            targets.here = await self.add_accounts(targets.here, targets.path)
+            if forward.is_list:
+                self._expanded_lists[row.account] = owner
         return ExpandedForward(owner, forward, received, decision, targets)
 
     def _find_obstacle(
@@ -188,13 +198,13 @@ class ListExpansion:
             return ForwardObstacle("it has passed max_forward_depth forwards")
         if decision.blocked_as and not forward.is_list:
             return _BLOCKED_OBSTACLE
-        if decision.is_spam and not (decision.blocked_as or is_marked_as_spam(self.header)):
+        if decision.is_spam and not (decision.blocked_as or is_marked_as_spam(self._header)):
             # The filters of members would not recognise it.
             return SPAM_OBSTACLE
-        reason = self._services.redirects.find_loop_reason(self.header, owner.address)
+        reason = self._services.redirects.find_loop_reason(self._header, owner.address)
         if reason is None:
             return None
-        kind = ObstacleKind.RETURNED if has_returned(self.header, owner.address) else ObstacleKind.PERMANENT
+        kind = ObstacleKind.RETURNED if has_returned(self._header, owner.address) else ObstacleKind.PERMANENT
         return ForwardObstacle(reason, kind)
 
     async def _select_spread_groups(self, targets: Sequence[ForwardTarget]) -> list[ForwardTarget]:
@@ -213,7 +223,7 @@ class ListExpansion:
     async def add_targets(self, targets: Sequence[ForwardTarget], found: ExpandedTargets) -> None:
         """Sort targets, as the store has expanded them, into `found`, and add the accounts of this database."""
         await self._sort_targets(targets, found)
-        await self.add_accounts(found.here, found.path)
+        found.here = await self.add_accounts(found.here, found.path)
 
     async def _sort_targets(self, targets: Sequence[ForwardTarget], found: ExpandedTargets) -> None:
         to_look_up, absent = [], []

@@ -162,11 +162,11 @@ class FilingTests(FilingCase):
             ([one.recipient for one in self.queue()], self.counts()), (["c@example.com"] * 4, {"INBOX": 2})
         )
 
-    def test_sieve_redirects_a_repeated_message_only_once_for_each_envelope_recipient(self) -> None:
+    def test_sieve_redirects_a_message_only_once_whichever_address_it_came_for(self) -> None:
         self.script('redirect "c@example.com";')
         for recipient in (ANN, "alias@example.org", "a+list@example.org", ANN):
             self.send(to=recipient)
-        self.assertEqual(len(self.queue()), 3)
+        self.assertEqual(len(self.queue()), 1)
 
     def test_retried_delivery_sends_no_second_sieve_notification(self) -> None:
         notify = 'notify :message "%s" "mailto:c@example.com";'
