@@ -7,7 +7,7 @@ import json
 import re
 import socket
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from wsproto import ConnectionType, WSConnection, events
@@ -79,16 +79,32 @@ def send_by_lmtp(
     address: tuple[str, int], sender: str, recipient: str, message: bytes, meanwhile: Callable[[], None] | None = None
 ) -> str:
     """Deliver a message, and return the last reply. `meanwhile` is called before the answer to the data is read."""
+    return send_to_recipients(address, sender, [recipient], message, meanwhile)[0]
+
+
+def send_to_recipients(
+    address: tuple[str, int],
+    sender: str,
+    recipients: Sequence[str],
+    message: bytes,
+    meanwhile: Callable[[], None] | None = None,
+) -> list[str]:
+    """Do as `send_by_lmtp` in one transaction, and return the last reply for each recipient."""
     last = rb"\d+ "
     with contextlib.closing(LineClient(address)) as client:
         client.read_until(last)
-        for line in ("LHLO mx.example.net", f"MAIL FROM:<{sender}>", f"RCPT TO:<{recipient}>", "DATA"):
+        for line in ("LHLO mx.example.net", f"MAIL FROM:<{sender}>"):
             if (reply := client.ask(line, last))[0] in "45":
-                return reply
+                return [reply] * len(recipients)
+        replies = [client.ask(f"RCPT TO:<{recipient}>", last) for recipient in recipients]
+        if all(one[0] in "45" for one in replies):
+            return replies
+        if (reply := client.ask("DATA", last))[0] in "45":
+            return [one if one[0] in "45" else reply for one in replies]
         client.send(message.replace(b"\r\n.", b"\r\n..") + b".")
         if meanwhile is not None:
             meanwhile()
-        return client.read_until(last)[-1].decode().strip()
+        return [one if one[0] in "45" else client.read_until(last)[-1].decode().strip() for one in replies]
 
 
 class BlockingImapClient(LineClient):

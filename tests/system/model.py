@@ -5,12 +5,13 @@ person are those of `tests.model`.
 """
 
 from collections import Counter
-from collections.abc import Iterator
 
 import attrs
 
 from tests.model.account import DELETED, ModelAccount, ModelMailbox
 from tests.system.letters import choose_topic
+from tests.system.routes.model import RouteModel
+from tests.system.routes.organisation import Account, Letter, Organisation, Rule, is_outside
 
 DOMAIN = "example.org"
 SECOND_DOMAIN = "second.example"
@@ -152,32 +153,39 @@ class SystemModel:
                 person.addresses.remove(address)
                 person.has_lost_address = True
 
-    def list_members(self, person: Person) -> Iterator[Person]:
-        """Yield the present people that a forward names, directly or by a group. Lists leave out leavers."""
-        for target in person.targets:
-            for name in sorted(self.teams[target].members) if target in self.teams else [target]:
-                if name in self.people and not self.people[name].is_deleted and not self.people[name].has_left:
-                    yield self.people[name]
+    def describe_routes(self, topic: str = "") -> Organisation:
+        """Return the people as the model of routes knows them, with the filters that a letter's topic triggers."""
+        accounts = {}
+        for person in self.list_present():
+            named = (sorted(self.teams[one].members) if one in self.teams else [one] for one in person.targets)
+            targets = [f">{one}" if one == OUTSIDE else one for names in named for one in names]
+            accounts[person.name] = Account(
+                kind="list" if person.is_list else "person",
+                state="left" if person.has_left else "active",
+                targets=targets,
+                keeps_copy=person.keeps_copy and not person.is_list,
+                rules=[Rule("always", "fileinto", f"{person.name}/Archive")] * (person.filed_topic == topic),
+            )
+        return Organisation(accounts)
 
     def list_reached(self, person: Person) -> list[Person]:
         """Return a person, and all people to whom forwards lead from there."""
-        reached = [person]
-        for one in reached:
-            reached += [member for member in dict.fromkeys(self.list_members(one)) if member not in reached]
-        return reached
+        names = dict.fromkeys([person.name, *self.describe_routes().list_reached(person.name)])
+        return [self.people[name] for name in names]
 
     def deliver(self, address: str, number: int) -> bool:
         """Give a letter to all who must get it. Returns False if the sender must be told that nobody gets it."""
-        recipient = self.find_recipient(address)
-        reached = self.list_reached(recipient) if recipient is not None else []
-        keepers = [person for person in reached if not person.is_list and (person.keeps_copy or not person.targets)]
-        for person in keepers:
-            is_filed = person.filed_topic == choose_topic(number) and not person.has_left
-            person.add_copy("Archive" if is_filed else "INBOX", number)
-            self.delivered[number] += 1
-        if any(OUTSIDE in person.targets for person in reached):
-            self.sent_outside[number] += 1
-        return bool(keepers) or number in self.sent_outside
+        if (recipient := self.find_recipient(address)) is None:
+            return False
+        routes = RouteModel(self.describe_routes(choose_topic(number)), Letter([recipient.name]), [recipient.name])
+        for effect in {effect for _, effects in routes.list_duties() for effect in effects}:
+            if is_outside(effect):
+                self.sent_outside[number] += 1
+            else:
+                name, mailbox = effect.split("/")
+                self.people[name].add_copy(mailbox, number)
+                self.delivered[number] += 1
+        return routes.is_accepted[recipient.name]
 
     def list_readable(self, reader: Person) -> list[tuple[Person, str]]:
         """Return the mailboxes of others that a person may read, each with its owner."""
