@@ -1,8 +1,10 @@
 """Tests of LMTP delivery from a real, throw-away Postfix."""
 
+import json
 import re
 import smtplib
 import tempfile
+from itertools import permutations
 from pathlib import Path
 from typing import ClassVar
 
@@ -79,6 +81,25 @@ class PostfixTests(ClientTestCase):
         for account in (self.account, other):
             (one,) = oracle.fetch_messages(self.lab, account)
             self.assertEqual(oracle.without_trace(one.data), corpus.message(0))
+
+    @long_test
+    def test_letter_to_two_lists_and_a_member_reaches_each_member_once(self) -> None:
+        """One member is named too, one discards the first list, and one discards both."""
+        members = [self.account, *(self.lab.account() for _ in range(3))]
+        lists = [f"{name}-{self.account.address}" for name in ("all", "dev")]
+        config = ("--config", str(self.lab.config))
+        for address in lists:
+            self.lab.admin("forwards", "add", *config, address, *(one.address for one in members))
+        for member, muted in ((members[0], lists), (members[1], lists[:1]), (members[2], lists)):
+            script = f'require "envelope"; if envelope "to" {json.dumps(muted)} {{ discard; }}'
+            self.lab.admin("sieve", "put", *config, "--email", member.address, "--activate", "-", stdin=script)
+        orders = list(permutations([*lists, self.account.address]))
+        with smtplib.SMTP("127.0.0.1", self.postfix.port) as client:
+            for number, recipients in enumerate(orders):
+                client.sendmail("you@example.net", recipients, corpus.message(number), mail_options=["BODY=8BITMIME"])
+        self.postfix.wait_for("sent", 3 * len(orders), LIMIT)
+        counts = [len(oracle.fetch_messages(self.lab, member)) for member in members]
+        self.assertEqual(counts, [len(orders), len(orders), 0, len(orders)])
 
     @long_test
     def test_unusual_addresses_that_postfix_accepts_are_delivered(self) -> None:
