@@ -175,6 +175,6 @@ class RowsReadTests(DatabaseTests):
                 await self.add_flag(uids, random.choice((SEEN, FLAGGED)), random.choice((None, self.reader)))
         for since in map(ModSeq, range(self.start, self.read_modseq() + 1)):
             shared = self.sql("SELECT uid FROM messages WHERE modseq > %s ORDER BY 1", (since,))
-            own = self.sql("SELECT uid FROM private_seen WHERE modseq > %s", (since,))
+            own = self.sql("SELECT uid FROM list_mark_changes(%s, %s, %s)", (self.reader, self.inbox, since))
             self.assertEqual(await self.read_changed_uids(since), [uid for (uid,) in shared])
             self.assertEqual(await self.read_changed_uids(since, self.reader), sorted({uid for (uid,) in shared + own}))

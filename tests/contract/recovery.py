@@ -176,7 +176,7 @@ class RecoveriesContract(StoreContract):
         self.assertEqual(await self.count(choice), {"Sent": 1})
         done = await self.store.recoveries.restore(sent.id, choice, self.inbox, limit=9)
         self.assertEqual((done.messages, done.size), (1, rows["Sent"].size))
-        await self.store.recoveries.record_mailbox_restored(sent.id)
+        await self.store.recoveries.record_mailboxes_restored([sent.id])
         self.assertEqual(
             [row.name for row in await self.store.recoveries.list_former_mailboxes(self.account)], ["Work"]
         )

@@ -50,11 +50,10 @@ class CopiedRightsTests(BlockingStoreCase):
 
     async def restore(self, name: str, *, undoes: bool) -> None:
         former = self.deleted.pop()
-        await self.store.mailboxes.create(self.account, NewMailbox(name, private=True))
+        [restored] = await self.store.recoveries.reopen_mailboxes(self.account, {former.id: name})
         if undoes:
-            restored = (await self.store.mailboxes.find(self.account, name)).id
-            await self.store.grants.restore_shares(self.account, former.id, restored)
-            self.own |= {(restored, reader) for id, reader in self.own if id == former.id}
+            await self.store.grants.restore_shares(self.account, [former.id])
+            self.own |= {(restored.id, reader) for id, reader in self.own if id == former.id}
 
     async def take_step(self, chance: random.Random, leaf: str) -> None:
         folders = await self.list_folders()

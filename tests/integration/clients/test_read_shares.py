@@ -1,4 +1,4 @@
-"""Mail programs read a share of the level "read", and change nothing for its owner."""
+"""Mail programs read a share of the level "read", whose owner reads each message first."""
 
 from typing import ClassVar
 
@@ -22,13 +22,15 @@ class ReadShareTests(ClientTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.owner = self.lab.account()
-        oracle.append(self.lab, self.owner, corpus.messages(2))
         share = "--email", self.owner.address, "--mailbox", "INBOX", "--identifier", self.account.address
         self.lab.admin("--config", str(self.lab.config), "acl", "grant", *share, "--rights", "read")
+        oracle.append(self.lab, self.owner, corpus.messages(2))
+        oracle.change_flags(self.lab, self.owner, [1, 2], "+FLAGS (\\Seen)")
         self.folder = f"Other Users/{self.owner.address.partition('@')[0]}/INBOX"
         self.values = {"user": self.account.address, "password": self.account.password, "directory": self.directory}
 
     def assert_read_only_for_the_reader(self) -> None:
+        oracle.change_flags(self.lab, self.owner, [1, 2], "-FLAGS (\\Seen)")
         for account, folder, flags in ((self.owner, "INBOX", set[str]()), (self.account, self.folder, {"\\Seen"})):
             found = oracle.fetch_messages(self.lab, account, folder)
             self.assertEqual([one.flags for one in found], [flags, flags])
@@ -36,6 +38,7 @@ class ReadShareTests(ClientTestCase):
     def test_imaplib_selects_the_share_and_marks_what_it_fetches(self) -> None:
         with oracle.signed_in(self.lab, self.account) as client:
             oracle.checked(client.select(f'"{self.folder}"'))
+            self.assertEqual(oracle.checked(client.search(None, "UNSEEN")), [b"1 2"])
             oracle.checked(client.fetch("1:*", "(RFC822)"))
         self.assert_read_only_for_the_reader()
 
@@ -54,7 +57,8 @@ class ReadShareTests(ClientTestCase):
         (self.directory / "mbsyncrc").write_text(text)
         self.run_program("mbsync", "--config", "mbsyncrc", "both", timeout=LIMIT)
         folder = self.directory / "mail" / self.folder
-        for path in list((folder / "new").iterdir()):
+        self.assertEqual(len(unread := list((folder / "new").iterdir())), 2)
+        for path in unread:
             path.rename(folder / "cur" / f"{path.name.partition(':2,')[0]}:2,FS")
         self.run_program("mbsync", "--config", "mbsyncrc", "both", timeout=LIMIT)
         self.assert_read_only_for_the_reader()

@@ -44,7 +44,8 @@ class LostDatabaseTests(InstallationCase):
         for name in ("Saved", "Later"):
             [entry] = await self.store.grants.read_acl_entries((await self.find_mailbox(f"{name}/copy")).id)
             self.assertEqual((entry.grant.rights, entry.origin), (rights, name))
-        self.assertEqual(self.sql("SELECT account_id, seen FROM private_seen"), [(bob, True)] * 2)
+        marks = self.sql("SELECT account_id, uids::text, modseqs FROM private_readers NATURAL JOIN mark_changes")
+        self.assertEqual(marks, [(bob, "{[1,2)}", [2])] * 2)
 
     async def test_empty_database_gets_the_last_point_and_reuses_no_uid_or_modseq(self) -> None:
         await self.back_up()

@@ -105,7 +105,13 @@ class AccountPart(Enum):
     OUTGOING_MAIL = PartRule(
         "waiting and scheduled mail", _LOST, _LOST, "It may have been sent since.", access=(AccessKind.WAITING_MAIL,)
     )
-    ANNOTATIONS = PartRule("annotations and private read marks", _LOST, _LOST, access=(AccessKind.SCRIPT,))
+    ANNOTATIONS = PartRule(
+        "annotations and private read marks",
+        _LOST,
+        _LOST,
+        "With `--email`, messages return with the marks of their other readers.",
+        access=(AccessKind.SCRIPT,),
+    )
     SIGN_INS = PartRule(
         "sign-ins, push subscriptions and uploads",
         _MADE_AGAIN,

@@ -194,6 +194,11 @@ class AccessTests(SynchronousTestCase):
         )
         self.assertEqual(len(complaints), 3)
 
+    def test_level_read_survives_in_a_comment_unless_its_line_is_edited(self) -> None:
+        text = acl_file.format_acl([AclEntry("bob@example.org", RightsGrant(frozenset("lrm")))])
+        for data, letters in ((text, "lrm"), (text.removesuffix(b"\n") + b"s\n", "lrs")):
+            self.assertEqual([line.rights for line in acl_file.parse_acl(data, "example.org")[0]], [set(letters)])
+
 
 class CompressionTests(SynchronousTestCase):
     """Messages that Dovecot has compressed."""

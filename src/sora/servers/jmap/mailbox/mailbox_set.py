@@ -31,6 +31,7 @@ from sora.protocols.jmap.states import write_mailbox_state
 from sora.servers.jmap.calls.context import MAIL, PLANS_MAX, JmapContext, JmapMethod
 from sora.servers.jmap.calls.error_mapping import make_set_error
 from sora.servers.jmap.calls.objects import SetObjects, SetResult, check_set
+from sora.servers.jmap.mailbox.copied_shares import COPY_SHARES, EqualShares, find_equal_shares, plan_copies
 from sora.servers.jmap.mailbox.mailbox_sharing import SHARE_WITH, plan_shares
 from sora.servers.jmap.mailbox.mailboxes import (
     get_role,
@@ -103,6 +104,7 @@ class _MailboxSetter:
         self._result = SetResult(context.progress)
         self._touched: set[str] = set()
         self._changed = _ChangedNames()
+        self._equal_shares = EqualShares()
         self._unreported: list[Callable[[AccountView], Awaitable[None]]] = []
         """These complete the results of the objects that were changed since the view was read."""
         self._settable = frozenset(_SETTABLE + (SHARE_WITH,) * context.shows_sharing)
@@ -121,8 +123,12 @@ class _MailboxSetter:
             for id, value in _sort_by_parents(command.create)
         ]
         names = {write_id(ObjectKind.MAILBOX, id): box.row.name for id, box in before.mailboxes.items()}
+        boxes = {write_id(ObjectKind.MAILBOX, id): id for id in before.mailboxes}
+        patches = {boxes[id]: patch for id, patch in command.update.items() if id in boxes}
+        self._equal_shares = await find_equal_shares(context, before, patches)
+        depths = {write_id(ObjectKind.MAILBOX, id): depth for id, depth in self._equal_shares.depths.items()}
         # Level by level, so that the view is read again only once for each.
-        for id in sorted(command.update, key=lambda id: names.get(id, "").count(SEPARATOR)):
+        for id in sorted(command.update, key=lambda id: (depths.get(id, 0), names.get(id, "").count(SEPARATOR))):
             pending.append(_PendingChange(id, partial(self._update, [id]), result.not_updated))
         # Mailboxes below others are deleted first.
         for id in sorted(dict.fromkeys(command.destroy), key=lambda id: names.get(id, ""), reverse=True):
@@ -270,6 +276,9 @@ class _MailboxSetter:
         """Apply the patches of some mailboxes, all or none."""
         context = self._context
         await self._get_view_for([self._command.update[id].get("parentId") for id in ids])
+        boxes = filter(None, (parse_id(ObjectKind.MAILBOX, id) for id in ids))
+        origins = {one for box in boxes for one in self._equal_shares.origins.get(MailboxId(box), {}).values()}
+        await self._get_view_for([write_id(ObjectKind.MAILBOX, origin) for origin in origins])
         view = await self._get_view_for(ids, with_below=True)
         patches = {id: await self._check_patch(view, id) async for id in context.budget.iterate(ids)}
         await self._make_editor(view).update_mailboxes({patch.mailbox: patch.update for patch in patches.values()})
@@ -296,7 +305,8 @@ class _MailboxSetter:
         present = await show_counted_mailbox(self._context, view, box, self._properties)
         # A patch can add the first account to share with.
         shares = present.get(SHARE_WITH) or {}
-        patch = self._command.update[id]
+        patch = dict(self._command.update[id])
+        copied = patch.pop(COPY_SHARES, None) if context.shows_sharing else None
         target = apply_patch({**present, SHARE_WITH: shares} if context.shows_sharing else present, patch)
         for name, value in target.items():
             if name not in self._settable and present.get(name) != value:
@@ -317,6 +327,12 @@ class _MailboxSetter:
                 raise SetError("forbidden", DENIED_TEXT)
             entries = view.shares.get(box.row.id, ())
             share_changes = await plan_shares(context, entries, target[SHARE_WITH], replaced=replaced)
+            share_changes = self._equal_shares.mark_copies(view, box.row.id, share_changes)
+        if copied is not None:
+            if share_changes:
+                raise invalid_properties(f"a patch cannot have both {COPY_SHARES} and {SHARE_WITH}", COPY_SHARES)
+            name = box.row.name if location is None else _join_name(view, location)
+            share_changes = plan_copies(view, box.row.id, name, copied)
         keeps_role = target["role"] == present["role"]
         special_use = box.row.special_use if keeps_role else _read_new_role(view, box, target["role"])
         if location is not None and get_role(box.row) == "inbox":

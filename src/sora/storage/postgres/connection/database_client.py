@@ -117,11 +117,12 @@ class DatabaseClient:
         if self._change_page is not None:
             self._change_page.write_change(about)
 
-    def announce_modseq(self, mailbox: int, modseq: int) -> None:
-        """Note a mailbox's new modseq on the change page and notify listeners. The modseq must cover all changes."""
+    def announce_modseq(self, mailbox: int, modseq: int, *, wakes: bool = True) -> None:
+        """Note a mailbox's new modseq on the change page, which must cover all changes. `wakes`: notify listeners."""
         if self._change_page is not None:
-            self._change_page.write_modseq(mailbox, modseq)
-            self._notify_listeners(mailbox, modseq)
+            self._change_page.write_modseq(mailbox, modseq, is_told=wakes)
+            if wakes:
+                self._notify_listeners(mailbox, modseq)
 
     async def fetch(self, statement: SqlStatement | str, params: Parameters | None = None) -> Rows:
         """Return the rows of a reading statement, which is repeated after failures that it did not cause."""
