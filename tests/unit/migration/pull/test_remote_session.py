@@ -117,10 +117,27 @@ class RefusalTests(ServiceCase):
         self.patch(imaplib.IMAP4, "_create_socket", shake_hands)
         greeting = b"* OK ready\r\n"
         self.assertIn("check --tls and --port", self.pull(self.service).problems[0])
+        # The alert "protocol version", with which a server for TLS 1.0 answers.
+        greeting = bytes.fromhex("15030100020246")
+        self.assertIn("must offer TLS 1.2", self.pull(self.service).problems[0])
         self.assertEqual(self.waits, [])
         greeting = b""
         self.pull(self.service)
         self.assertEqual(self.waits, list(RECONNECT_PAUSES))
+
+    def test_only_an_unknown_issuer_of_a_certificate_leads_to_the_advice_to_trust_it(self) -> None:
+        error = ssl.SSLCertVerificationError()
+
+        def refuse_certificate(*_: object) -> None:
+            raise error
+
+        self.patch(imaplib.IMAP4, "_create_socket", refuse_certificate)
+        for error.verify_message, advice in (
+            ("certificate has expired", "; renew it there"),
+            ("Hostname mismatch, certificate is not valid for 'old.example'.", "; give --host a name"),
+            ("self-signed certificate", "; --ca-file"),
+        ):
+            self.assertIn(advice, self.pull(self.service).problems[0])
 
     def test_session_sends_nothing_after_it_was_ended_in_a_pause(self) -> None:
         self.refuse(THROTTLED)
