@@ -2,7 +2,7 @@
 
 import re
 import shlex
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from itertools import batched
 from typing import BinaryIO, Final
 
@@ -10,6 +10,7 @@ import click
 
 from sora.admin.audit_rules import RECORDED_TEXT, reads_only
 from sora.admin.client.operation_caller import OperationCaller
+from sora.admin.command_audit import get_command_record
 from sora.admin.invocation import Invocation, exit_refused, pass_invocation
 from sora.admin.parameters import add_account_argument, domain_callback
 from sora.admin.terminal import (
@@ -34,7 +35,7 @@ from sora.administration.operations.mail_rules import (
 )
 from sora.administration.parameters import PAGE_SIZE_MAX
 from sora.core.encoding import decode_file_text
-from sora.core.errors import AddressInvalid, LimitReached
+from sora.core.errors import AddressInvalid, Impossible, LimitReached
 from sora.core.senders import is_top_level, parse_sender_entry, refuse_own_domains
 from sora.storage.interfaces.mail_rules import BLOCKED_SENDERS_MAX
 
@@ -54,8 +55,8 @@ def senders() -> None:
     """
 
 
-def _read_entries(file: BinaryIO) -> list[str]:
-    """Return the entries of a file, each once. Ends the command if one is invalid."""
+def _read_lines(file: BinaryIO) -> dict[int, str]:
+    """Return the lines of a file that are not empty without their comments, by their numbers."""
     content = file.read(_FILE_MAX + 1)
     try:
         if len(content) > _FILE_MAX:
@@ -63,21 +64,25 @@ def _read_entries(file: BinaryIO) -> list[str]:
         lines = decode_file_text(content).split("\n")
     except ValueError as error:
         exit_refused(f"{file.name} {error}")
-    entries: dict[str, None] = {}
-    for number, line in enumerate(lines, 1):
-        if not (text := _COMMENT.sub("", line).strip()):
-            continue
+    texts = {number: text for number, line in enumerate(lines, 1) if (text := _COMMENT.sub("", line).strip())}
+    if not texts:
+        exit_refused(f"{file.name} has no entries")
+    return texts
+
+
+def _parse_entries(name: str, lines: Mapping[int, str], own_domains: Sequence[str]) -> dict[int, str]:
+    """Return the entries of a file by their lines, and print the lines that cannot be blocked."""
+    entries = {}
+    for number, text in lines.items():
         try:
             if is_top_level(entry := parse_sender_entry(text)):
                 raise AddressInvalid("it has no dot, and a file cannot block a top-level domain")
-        except AddressInvalid as error:
-            exit_refused(f"{file.name} line {number}: {make_visible(text[:100])}: {error}; nothing was blocked")
-        entries[entry] = None
-        if len(entries) > BLOCKED_SENDERS_MAX:
-            exit_refused(f"{file.name} has more than {BLOCKED_SENDERS_MAX} entries; nothing was blocked")
-    if not entries:
-        exit_refused(f"{file.name} has no entries")
-    return list(entries)
+            refuse_own_domains([entry], own_domains)
+        except (AddressInvalid, Impossible) as error:
+            print_text(f"{name}:{number}: {make_visible(text[:100])}: {error}", err=True)
+        else:
+            entries[number] = entry
+    return entries
 
 
 async def _iterate_pages(api: OperationCaller, domain: str) -> AsyncIterator[BlockedSenders]:
@@ -87,12 +92,13 @@ async def _iterate_pages(api: OperationCaller, domain: str) -> AsyncIterator[Blo
         after = page.next_after
 
 
-async def _block_many(api: OperationCaller, domain: str, entries: Sequence[str]) -> None:
-    """Block entries in several calls, after checking all that could make a later call fail."""
+async def _block_many(api: OperationCaller, domain: str, name: str, lines: Mapping[int, str]) -> int:
+    """Block the entries of a file in several calls, and return the number of skipped lines."""
     pages = [page async for page in _iterate_pages(api, domain)]
+    by_line = _parse_entries(name, lines, pages[0].own_domains)
+    entries = dict.fromkeys(by_line.values())
     present = {one.sender for page in pages for one in page.senders}
     new = [entry for entry in entries if entry not in present]
-    refuse_own_domains(new, pages[0].own_domains)
     if (total := len(present) + len(new)) > BLOCKED_SENDERS_MAX:
         raise LimitReached(f"{domain} would have {total} blocked senders, but the limit is {BLOCKED_SENDERS_MAX}")
     count = 0
@@ -103,6 +109,8 @@ async def _block_many(api: OperationCaller, domain: str, entries: Sequence[str])
         print_text(f"blocked {format_count(count, 'sender')} for {domain}")
     if count < len(entries):
         print_text(f"blocked already: {len(entries) - count:,}")
+    get_command_record().has_problems = len(by_line) < len(lines)
+    return len(lines) - len(by_line)
 
 
 @senders.command()
@@ -116,8 +124,9 @@ def block(invocation: Invocation, *, names: Sequence[str], domain: str, file: Bi
     if bool(names) == (file is not None):
         raise click.UsageError("give either SENDER or --file")
     if file is not None:
-        entries = _read_entries(file)
-        invocation.run_with_api(lambda api: _block_many(api, domain, entries))
+        lines = _read_lines(file)
+        if skipped := invocation.run_with_api(lambda api: _block_many(api, domain, file.name, lines)):
+            exit_refused(f"{format_count(skipped, 'line')} skipped")
         return
     answer = invocation.call(change_blocked_senders, domain=domain, blocked=names, top_level=top_level)
     for sender in answer.changed:

@@ -84,14 +84,16 @@ class DutyCommandTests(CliTestCase):
         self.run_words("senders unblock eve@x.example --domain example.org")
         self.assertIn("eve@x.example", self.run_words("audit --action unblock").stdout)
 
-    def test_file_of_senders_is_blocked_as_a_whole_or_not_at_all(self) -> None:
+    def test_file_of_senders_is_blocked_except_for_its_bad_lines_which_are_named(self) -> None:
         file, names = self.folder / "senders.txt", [f"spam{number}.example" for number in range(1_200)]
         block = f"senders block --domain example.org --file {file}"
-        columns = [(f"Kim{between}kim@x.example", "line 1201: Kim.kim@x.example: .*column") for between in ",;:"]
-        for last, cause in (("top", "line 1201: top"), ("a b", "line 1201: a b"), (ANN, "own mail"), *columns):
-            file.write_text("\n".join([*names, last]))
-            self.assertRegex(self.run_words(f"{block} --top-level", 1).stderr, cause)
-        self.assertEqual(self.run_words("senders list --domain example.org --json").stdout, "")
+        file.write_text("\n".join(["top", "a b", "good.example", ANN, *(f"Kim{one}kim@x.example" for one in ",;:")]))
+        result = self.run_words(f"{block} --top-level", 1)
+        self.assertEqual(result.stdout, "blocked 1 sender for example.org\n")
+        for cause in (":1: top: ", ":2: a b: ", ":4: .*own mail", "(:[567]: Kim.*column.*\n.*){3}6 lines skipped"):
+            self.assertRegex(result.stderr, cause)
+        listed = self.run_words("senders list --domain example.org --json").stdout
+        self.assertEqual(json.loads(listed)["sender"], "good.example")
         file.write_text("\r\n".join(["\ufeff# A list", "", *names, " @Spam1.example  # again", '"a#b,c"@x.example']))
         self.assertEqual(self.run_words(block).stdout, "blocked 1,201 senders for example.org\n")
         self.assertIn("blocked already: 1,201", self.run_words(block).stdout)
