@@ -1,5 +1,6 @@
 """The script that copies the backups of a running host."""
 
+import gzip
 import os
 import shutil
 import subprocess
@@ -12,6 +13,7 @@ from tests.support.long import long_test
 from tests.support.needs import require
 
 OLD, BETWEEN, NEW = "20260101T033000Z", "20260201T033000Z", "20260301T033000Z"
+PLAIN = 'exec "$0" copy place'
 # After each pass, a message arrives: first its body, then its segment.
 WITH_ARRIVING_MAIL = """
 rsync() {
@@ -81,6 +83,52 @@ class CopyBackupsTests(unittest.SynchronousTestCase):
     def expire_backup(self) -> None:
         for folder in ("backups+", "chunks+"):
             (self.place / folder / OLD).rename(self.place / folder / NEW)
+        self.list_deleted("1", f"backups+/{OLD}", f"chunks+/{OLD}")
+
+    def list_deleted(self, name: str, *paths: str) -> None:
+        (self.place / "deleted+/20260301+").mkdir(parents=True, exist_ok=True)
+        (self.place / "deleted+/20260301+" / name).write_bytes(
+            gzip.compress("".join(f"{one}\n" for one in paths).encode())
+        )
+
+    def test_file_that_is_lost_after_an_expiry_stays_in_the_copy(self) -> None:
+        self.expire_backup()
+        (self.place / "objects+/bodies+/0").unlink()
+        self.assertEqual((self.copy_backups(PLAIN), self.list_copied("chunks+")), ((0, ""), {NEW}))
+        self.assertIn("0", self.list_copied("objects+/bodies+"))
+
+    def test_skipped_run_is_made_up_for_also_if_the_copy_never_had_a_file(self) -> None:
+        self.expire_backup()
+        (self.place / "objects+/bodies+/0").unlink()
+        self.list_deleted("2", "objects+/bodies+/0", "objects+/bodies+/never", "objects+/gone+/a+/never")
+        self.assertEqual((self.copy_backups(PLAIN), self.list_copied("chunks+")), ((0, ""), {NEW}))
+        self.assertNotIn("0", self.list_copied("objects+/bodies+"))
+
+    def test_expired_file_goes_also_if_the_source_lacks_its_folder(self) -> None:
+        shutil.rmtree(self.place / "objects+/bodies+")
+        self.list_deleted("1", "objects+/bodies+/0")
+        self.assertEqual(self.copy_backups(PLAIN), (0, ""))
+        self.assertEqual({"0", "1"} & self.list_copied("objects+/bodies+"), {"1"})
+
+    def test_file_that_was_stored_again_after_its_expiry_stays_also_when_it_is_lost(self) -> None:
+        self.list_deleted("1", f"chunks+/{OLD}")
+        self.assertEqual(self.copy_backups(), (0, ""))
+        (self.place / "chunks+" / OLD).unlink()
+        self.list_deleted("2", "chunks+/other")
+        self.assertEqual((self.copy_backups(), self.list_copied("chunks+")), ((0, ""), {OLD}))
+
+    def test_list_deletes_nothing_outside_the_folders_of_the_backups(self) -> None:
+        files = [self.copy.with_name("notes"), self.copy / "photo"]
+        for file in files:
+            file.touch()
+        self.list_deleted("1", "../notes", "chunks+/../../notes", "photo", "/photo")
+        self.assertEqual((self.copy_backups(), [file.exists() for file in files]), ((0, ""), [True, True]))
+
+    def test_damaged_list_stops_neither_the_copy_nor_the_other_lists(self) -> None:
+        self.expire_backup()
+        (self.place / "deleted+/20260301+/0").write_text("damaged")
+        self.assertIn("20260301+/0", self.copy_backups()[1])
+        self.assertEqual((self.list_copied("chunks+"), self.copy_backups()), ({NEW}, (0, "")))
 
     def test_files_that_a_damaged_source_lacks_stay_in_the_copy(self) -> None:
         (self.place / "objects+/bodies+/0").unlink()
@@ -141,6 +189,7 @@ class CopyBackupsTests(unittest.SynchronousTestCase):
 
     def test_destination_that_was_moved_without_its_times_is_copied(self) -> None:
         (self.copy / "backups+/20250101T033000Z").touch()
+        self.list_deleted("1", "backups+/20250101T033000Z")
         (self.place / "backups+" / NEW).touch()
         os.utime(self.place / "format", (0, 0))
         self.assertEqual((self.copy_backups(), self.list_copied("backups+")), ((0, ""), {OLD, NEW}))

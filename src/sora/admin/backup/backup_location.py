@@ -17,9 +17,9 @@ from sora.core.file_status import is_present, is_regular_file
 from sora.host.setup.files import is_hanging
 from sora.recovery.backup.repository import BackupRepository
 from sora.recovery.errors import BackupFailed
+from sora.storage.disk.deletion_lists import DirectoryWithDeletionLists
 from sora.storage.disk.file_writing import inherit_owner
 from sora.storage.disk.object_store import (
-    DirectoryObjectStore,
     DirectorySilent,
     find_link_in_store,
     find_store_owner,
@@ -92,7 +92,7 @@ def open_place(configuration: Configuration, place: str, reactor: Reactor, close
             with suppress(OSError), open_folder_safely(Path(place)) as folder:
                 hand_over_store(folder, owner)
         timeout = _COMMAND_PATIENCE * configuration.backup.timeout
-        directory = DirectoryObjectStore(Path(place), reactor=reactor, owner=owner, title=place, timeout=timeout)
+        directory = DirectoryWithDeletionLists(Path(place), reactor=reactor, owner=owner, title=place, timeout=timeout)
         closers.append(directory.close)
         return make_repository(configuration, directory, reactor)
     return make_repository(

@@ -6,6 +6,7 @@
     spare-backups/…, spare-chunks/…    second copies, because one lost file of these would cost a whole backup
     objects/KEY            an object of the object store, as it is stored there: a body, a pack, or one of the journal
     doubts/FILE            empty: FILE was found damaged, so the next backup reads it whether its turn has come or not
+    deleted/…              only in a directory: the files that commands have deleted (`storage/disk/deletion_lists.py`)
 
 The content of a dump determines where it is split (`read_chunk`). So after a small change of the database, nearly all
 chunks are the same as before, and are not stored again.
