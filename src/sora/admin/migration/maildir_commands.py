@@ -3,6 +3,7 @@
 import os
 import re
 import shlex
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -25,6 +26,7 @@ from sora.admin.parameters import (
     read_user_lines,
 )
 from sora.admin.terminal import dry_run_option, json_option
+from sora.core.address import format_names
 from sora.core.errors import SoraError
 from sora.mail.mailbox.mailbox_rules import SPECIAL_USES
 from sora.migration.maildir.folder_names import FolderLayout
@@ -96,10 +98,9 @@ def read_users(email: str | None, path: str | None, users: Any) -> list[tuple[st
         if len(words) != 2:
             raise click.UsageError(f"{users.name}:{number}: write an address and a path, in quotes if it has spaces")
         pairs.append((parse_listed_address(words[0]), str(Path(words[1]))))
-    if len({name for name, _ in pairs}) < len(pairs) or len({Path(maildir).resolve() for _, maildir in pairs}) < len(
-        pairs
-    ):
-        raise click.UsageError(f"{users.name}: an account or a path is named twice")
+    paths = [str(Path(maildir).resolve()) for _, maildir in pairs]
+    if twice := [name for name, count in Counter([*(name for name, _ in pairs), *paths]).items() if count > 1]:
+        raise click.UsageError(f"{users.name}: an account or a path is named twice: {format_names(twice)}")
     return pairs
 
 
@@ -236,8 +237,9 @@ def import_maildir(
             return import_account(run, attrs.evolve(options, scripts=listing), report)
         return import_account(run, attrs.evolve(options, sieve_path=own_path), report)
 
-    def work(run: BulkRun) -> Awaitable[bool]:
-        return run.run_for_all(accounts, partial(import_with_scripts, run))
+    async def work(run: BulkRun) -> bool:
+        await run.refuse_shared_accounts(accounts)
+        return await run.run_for_all(accounts, partial(import_with_scripts, run))
 
     run_bulk_command(invocation, work, as_json=as_json, jobs=jobs, progress=progress)
 
@@ -263,7 +265,8 @@ def _require_volumes(paths: Iterable[str | None]) -> None:
 @click.option("--sieve-path", "--sieve", "sieve_path", help=f"The folder for filter scripts. {_SIEVE_FIELDS_TEXT}")
 @separator_option
 @click.option("--delete", is_flag=True, help="Remove copied files whose messages no longer exist.")
-@click.option("--without-held-mail", is_flag=True, help="Leave out the deleted mail that a legal hold keeps.")
+@click.option("--with-held-mail", is_flag=True, help="Add the deleted mail that a legal hold keeps, as for an auditor.")
+@click.option("--without-held-mail", is_flag=True, help="Leave that mail out, as for the account's user.")
 @json_option
 @pass_invocation
 def export_maildir(
@@ -286,20 +289,26 @@ def export_maildir(
     fetch all mail again. The command can be interrupted and repeated, and then writes only changes. Messages that
     cannot be written are reported, and the exit code is 1.
 
-    For an account on hold, the folder "Deleted on hold" has its deleted mail. The audit log records each account.
+    An account with deleted mail on hold needs --with-held-mail, which puts that into the folder "Deleted on hold", or
+    --without-held-mail. The audit log records each account.
     """
     from sora.admin.command_audit import record_export
     from sora.admin.migration.bulk_command import run_bulk_command
     from sora.migration.maildir.export_account import export_maildir as export_account
     from sora.migration.maildir.export_mailbox import ExportOptions
+    from sora.migration.maildir.held_mail import refuse_held_mail
 
+    if without_held_mail and chosen["with_held_mail"]:
+        raise click.UsageError("--with-held-mail excludes --without-held-mail")
     accounts = read_users(email, path, users)
     sieve_paths = find_sieve_paths(chosen.pop("sieve_path"), accounts)
     if os.environ.get("SORA_ONE_COMMAND") and not chosen["dry_run"]:
         _require_volumes([*(folder for _, folder in accounts), *sieve_paths.values()])
-    options = ExportOptions(layout=FolderLayout(layout), with_held_mail=not without_held_mail, **chosen)
+    options = ExportOptions(layout=FolderLayout(layout), **chosen)
 
     async def record_and_export(run: BulkRun, report: AccountReport) -> None:
+        if not (options.with_held_mail or without_held_mail):
+            await refuse_held_mail(run.storage.store, report.account)
         if not options.dry_run:
             try:
                 await record_export(run.storage.store, report.account, report.path)

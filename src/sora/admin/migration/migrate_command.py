@@ -1,6 +1,7 @@
 """`sora-admin migrate-dovecot`: moves users between the Dovecot on this host and sora."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -20,6 +21,7 @@ from sora.admin.terminal import dry_run_option, json_option, print_json, print_n
 
 if TYPE_CHECKING:
     from sora.migration.bulk_run import BulkRun
+    from sora.migration.dovecot.doveadm import Dovecot
     from sora.migration.dovecot.moves import MovePlan
 
 DEFAULT_STAGING: Final = "/var/lib/sora/dovecot"
@@ -128,6 +130,7 @@ def migrate_dovecot(
     )
 
     async def work(run: BulkRun) -> bool:
+        await _refuse_shared_accounts(run, source, user_names)
         tools = move_directions.MoveTools(
             run=run,
             dovecot=source,
@@ -145,6 +148,20 @@ def migrate_dovecot(
         return await run.run_for_all([(user, "Dovecot") for user in user_names], tools.copy_user)
 
     run_bulk_command(invocation, work, as_json=as_json, jobs=jobs, progress=progress)
+
+
+async def _refuse_shared_accounts(run: BulkRun, source: Dovecot, users: Sequence[str]) -> None:
+    """Do as `BulkRun.refuse_shared_accounts`. A user whose name is an alias also clashes with those not named."""
+    from sora.migration.safe_files import PathUnreadable
+
+    named = [(user, "Dovecot") for user in users]
+    groups = await run.group_by_account(named)
+    if aliased := [account for account, group in groups.items() if (account, "Dovecot") not in group]:
+        # Some user databases cannot be listed.
+        with suppress(PathUnreadable):
+            listed = await run.group_by_account((user, "Dovecot") for user in await run.threads.run(source.list_users))
+            named += [user for account in aliased for user in listed.get(account, ())]
+    await run.refuse_shared_accounts(named)
 
 
 def _make_plan(

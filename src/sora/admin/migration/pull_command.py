@@ -1,6 +1,5 @@
 """`sora-admin pull`: copies mail from another server by IMAP."""
 
-from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -151,8 +150,9 @@ def pull(
     )
     options = pull_context.PullOptions(size_max=size_max, **chosen)
 
-    def work(run: BulkRun) -> Awaitable[bool]:
-        return pull_account.pull_accounts(run, accounts, server, options, every=every)
+    async def work(run: BulkRun) -> bool:
+        await run.refuse_shared_accounts(accounts)
+        return await pull_account.pull_accounts(run, accounts, server, options, every=every)
 
     run_bulk_command(invocation, work, as_json=as_json, jobs=jobs, progress=progress)
 

@@ -8,6 +8,7 @@ from typing import Final
 import attrs
 
 from sora.core import flags
+from sora.core.errors import Impossible
 from sora.core.ids import UID_MAX, AccountId, MailboxId, Uid
 from sora.core.mailbox.names import SEPARATOR
 from sora.mail.mailbox.sharing import UNCOUNTED_ROW, name_mailboxes
@@ -36,6 +37,16 @@ async def list_held_mailboxes(store: MailStore, account: AccountId, *, taken: Co
     sources = await store.deleted_mail.list_source_mailboxes(account, grace=_ANY_AGE)
     named = name_mailboxes(source for source in sources if source.source in losses)
     return {top + SEPARATOR + name: source.source for name, source in sorted(named.items())}
+
+
+async def refuse_held_mail(store: MailStore, address: str) -> None:
+    """Raise `Impossible` if an account has deleted mail that a hold keeps."""
+    account = await store.accounts.read_account(address)
+    if account.held_since is not None and await list_held_mailboxes(store, account.id, taken=()):
+        raise Impossible(
+            "nothing was exported, because a legal hold keeps deleted mail of this account: "
+            "add --with-held-mail for an auditor, or --without-held-mail for its user"
+        )
 
 
 async def open_held_mailbox(store: MailStore, source: MailboxId, name: str) -> OpenedMailbox:

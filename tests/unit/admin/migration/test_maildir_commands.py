@@ -78,16 +78,31 @@ class ExportOptionTests(CliTestCase):
         path = str(self.folder / name)
         return self.admin("export-maildir", "-c", str(self.config), "--email", USER, "--path", path, *options)
 
-    def test_held_mail_is_exported_unless_it_is_to_be_left_out(self) -> None:
+    def test_account_with_held_mail_is_exported_only_with_a_decision_about_it(self) -> None:
         store = self.storage.store
         account = self.successResultOf(store.accounts.read_account(USER)).id
         inbox = self.successResultOf(store.mailboxes.find(account, "INBOX")).id
         self.successResultOf(store.messages.insert([new_message(inbox, message("a"))]))
         self.successResultOf(store.recoveries.set_hold(account, "audit"))
+        self.assertEqual(self.export("nothing deleted").exit_code, 0)
         self.successResultOf(store.messages.remove(inbox, [1], Actor(None, "user", "imap", "")))
-        for name, options in (("auditor", ()), ("dovecot", ("--without-held-mail",))):
-            self.export(name, *options)
-            self.assertEqual(any((self.folder / name).glob(".Deleted on hold*")), not options)
+        refused = self.export("undecided")
+        self.assertEqual((refused.exit_code, (self.folder / "undecided").exists()), (1, False))
+        self.assertRegex(refused.stderr, "--with-held-mail .* --without-held-mail")
+        self.assertEqual(self.export("both", "--with-held-mail", "--without-held-mail").exit_code, 2)
+        for name in ("with", "without"):
+            self.export(name, f"--{name}-held-mail")
+            self.assertTrue((self.folder / name / "cur").exists())
+            self.assertEqual(any((self.folder / name).glob(".Deleted on hold*")), name == "with")
+
+    def test_imports_of_many_users_copy_nothing_if_two_of_them_lead_to_one_account(self) -> None:
+        self.run_ok("accounts", "update", "--email", USER, "--add-alias", "former@example.com")
+        (users := self.folder / "users").write_text(f"{USER} first\nnobody@example.com x\nFormer@example.com second\n")
+        pull = ("pull", "--host", "127.0.0.1", "--password-from", f"file:{self.config}")
+        for words in (("import-maildir",), pull):
+            result = self.admin(*words, "-c", str(self.config), "--users", str(users))
+            self.assertEqual((result.exit_code, result.stdout), (1, ""))
+            self.assertIn(f"former@example.com (second), {USER} (first) would share the account {USER}", result.stderr)
 
     def test_container_for_one_command_exports_only_into_a_volume(self) -> None:
         self.patch(os.path, "ismount", lambda path: path.name in ("", "volume"))

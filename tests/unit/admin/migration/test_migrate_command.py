@@ -11,6 +11,7 @@ DOVEADM = """#!/bin/sh
 case "$*" in
 *"user nobody@example.com" | *"user {user}") printf 'field\\tvalue\\nhome\\t/home/user\\nmail\\tmdbox:~/mdbox\\n' ;;
 *"-f tab mailbox status"*) printf 'mailbox\\tmessages\\tvsize\\nINBOX\\t2\\t72\\nWork\\t1\\t36\\n' ;;
+*"user *") printf 'former@example.com\\n{user}\\n' ;;
 "config "*) ;;
 *) exit 64 ;;
 esac
@@ -36,6 +37,21 @@ class DryRunTests(CliTestCase):
         self.assertIn("3 messages (108 bytes) in 2 mailboxes would be copied\n", result.stdout)
         self.assertIn("messages: 3 at the source, 0 here, 0 left out, 3 missing\n", result.stdout)
         self.assertIn(f"note: {self.folder}/{USER}: Dovecot copies the mail there before", result.stderr)
+
+    def test_former_person_is_not_copied_into_the_account_that_has_her_address_as_an_alias(self) -> None:
+        self.create()
+        self.run_ok("accounts", "update", "--email", USER, "--add-alias", "former@example.com")
+        for options in (("--all",), ("--user", "Former@example.com"), ("--user", USER, "--user", "former@example.com")):
+            result = self.admin(*self.words, *options)
+            self.assertEqual((result.exit_code, result.stdout), (1, ""))
+            self.assertIn(f"former@example.com (Dovecot), {USER} (Dovecot) would share", result.stderr)
+        self.assertIn("would be copied", self.run_ok(*self.words, "--user", USER))
+
+    def test_user_is_copied_into_an_account_that_was_renamed(self) -> None:
+        self.create()
+        self.run_ok("accounts", "update", "--email", USER, "--add-alias", "new@example.com")
+        self.run_ok("accounts", "update", "--email", "new@example.com", "--make-primary")
+        self.assertIn("would be copied", self.run_ok(*self.words, "--user", USER))
 
     def test_dovecot_migration_reports_a_missing_target_account(self) -> None:
         result = self.admin(*self.words, "--user", "nobody@example.com")
