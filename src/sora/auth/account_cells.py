@@ -9,11 +9,12 @@ from collections.abc import Mapping
 from decimal import Decimal
 from typing import Final
 
+from sora.auth.usable_credentials import PROTOCOLS
 from sora.core import account_name
+from sora.core.table_file import BLANKS
 from sora.core.units import QUOTA_MIN, parse_size
 from sora.protocols.sasl.passwords import find_problem
 
-BLANKS: Final = " \t\n\u00a0\u200b\u202f\ufeff"
 NAME_MAX: Final = 200
 _NULLS: Final = frozenset({"NULL", "\\N"})
 """How databases export a missing value."""
@@ -44,6 +45,25 @@ _STATE_WORDS: Final = {
     "blocked": ((*_NO, ""), _YES),
 }
 """For each column, the words for an active account and for a suspended one."""
+
+_DELIVERY: Final = "delivery"
+PANEL_SWITCHES: Final = {
+    # ISPConfig
+    **{f"disable{name}": name for name in ("imap", "pop3", "smtp")},
+    "disablesieve": "managesieve",
+    "disabledeliver": _DELIVERY,
+    # iRedMail, with a column for each kind of connection. The first is also Mailu's.
+    **{f"enable{name}{kind}": name for name in ("imap", "pop3", "smtp", "managesieve") for kind in ("", "secured")},
+    **{f"enable{name}tls": name for name in ("imap", "pop3")},
+    **{f"enablesieve{kind}": "managesieve" for kind in ("", "secured", "tls")},
+    "enabledeliver": _DELIVERY,
+    # Mailu, PostfixAdmin
+    "enablepop": "pop3",
+    "smtpactive": "smtp",
+}
+"""What the panels' columns switch, by their reduced headings."""
+_MAILCOW_SWITCH: Final = re.compile(r"\b(imap|pop3|smtp|sieve)_access\W+(?:0|false)\b")
+"""A protocol that is off in the JSON of mailcow's column `attributes`."""
 
 _NO_LIMIT: Final = frozenset({"", "none", "unlimited", "no limit", "-", "--", "-1", "-1.0", "-1,0"})
 _FRACTIONAL_SIZE: Final = re.compile(r"(\d+)[.,](\d{1,2})\s*([kmgt](?:i?b)?)", re.I)
@@ -145,7 +165,40 @@ def is_disabled(cells: Mapping[str, str]) -> bool:
             return True
         if field in cells and word not in active:
             raise ValueError(f"its status is {word[:100]!r}, but must be {active[0]} or {suspended[0]}")
-    return any(map(str.isdigit, _get_text(cells, "deleted_at")))
+    return any(map(str.isdigit, _get_text(cells, "deleted_at"))) or not read_switch(cells, "access")
+
+
+def read_switch(cells: Mapping[str, str], field: str, *, default: bool = True) -> bool:
+    """Return the yes or no in a cell; `default` for an empty one."""
+    word = _WHOLE_DECIMALS.sub("", _get_text(cells, field).lower())
+    if word and word not in (*_YES, *_NO):
+        raise ValueError(f"its {field} is {word[:100]!r}, but must be 1 or 0")
+    return word in _YES if word else default
+
+
+def _list_switched_off(cells: Mapping[str, str]) -> set[str]:
+    return {
+        name
+        for field, name in PANEL_SWITCHES.items()
+        if (read_switch(cells, field, default=False) if field.startswith("disable") else not read_switch(cells, field))
+    }
+
+
+def refuses_mail(cells: Mapping[str, str]) -> bool:
+    """Tell whether a panel delivers no mail to the account."""
+    return _DELIVERY in _list_switched_off(cells) or not read_switch(cells, "postfix")
+
+
+def read_protocols_off(cells: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the protocols that the account must not use. A panel's webmail needs IMAP, so `http` goes with that."""
+    if _get_text(cells, "allownets"):
+        raise ValueError("only some networks may sign in (allow_nets): import it with `accounts import-passwd`")
+    own = re.findall(r"[^\s,;]+", _get_text(cells, "protocolsoff").lower())
+    if unknown := set(own).difference(PROTOCOLS):
+        raise ValueError(f"{min(unknown)[:100]!r} is none of the protocols {', '.join(PROTOCOLS)}")
+    off = _list_switched_off(cells)
+    off.update(name.replace("sieve", "managesieve") for name in _MAILCOW_SWITCH.findall(cells.get("attributes", "")))
+    return tuple(name for name in PROTOCOLS if name in own or ("imap" if name == "http" else name) in off)
 
 
 def read_person_name(cells: Mapping[str, str]) -> str | None:

@@ -11,6 +11,7 @@ An active leaver occurs only after an older program has activated the account. `
 `STATE_RULES`.
 """
 
+import shlex
 from collections.abc import Callable
 from typing import Final
 
@@ -107,6 +108,12 @@ _STATES: Final = {
 def derive_state(status: str, kind: AccountKind) -> AccountState:
     """Return the state of an account with a stored status and a kind."""
     return _STATES[status, kind]
+
+
+def describe_suspended_forward(email: str) -> str:
+    """Return what to do about a suspended account whose mail should go outside."""
+    command = f"sora-admin accounts update --email {shlex.quote(email)} --no-password --status active"
+    return f"sora sends no mail of a suspended account outside; to forward it, and admit nobody, run `{command}`"
 
 
 def list_stored_states(allows: Callable[[StateRules], bool]) -> list[str]:

@@ -25,6 +25,7 @@ from tests.support.uncached_reader import UncachedBodyReader
 
 USER = "user@example.com"
 CONFIG = "[auth]\nbcrypt_cost = 10\n"
+RELAY = '[relay]\ntype = "smtp"\nsmtp_host = "127.0.0.1:25"\n'
 
 
 @attrs.define

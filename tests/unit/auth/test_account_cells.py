@@ -107,3 +107,40 @@ class ExportTests(SynchronousTestCase):
             ("name", "n" * 201, "more than 200"),
         ):
             self.assertIn(reason, read_row(headings, cells).reason)
+
+
+class RestrictionTests(SynchronousTestCase):
+    def test_switches_of_the_panels_become_protocols_that_are_off(self) -> None:
+        for headings, cells, off in (
+            ("disableimap;disablepop3;disablesmtp;disablesieve;postfix;access", "n;n;n;n;y;y", ""),
+            ("disableimap;disablepop3;disablesmtp;disablesieve", "y;n;;y", "imap managesieve http"),
+            ("enablepop3;enablepop3tls;enablesmtpsecured;allow_nets", "1;0;0;NULL", "pop3 smtp"),
+            ("enable_imap;enable_pop", "True;False", "pop3"),
+            ("attributes", '{"imap_access": "1", "sieve_access": "0", "smtp_access": 0}', "managesieve smtp"),
+            ("protocols_off", "IMAP smtp", "imap smtp"),
+            ("postfix;access;attributes", "Jr.;none;tall", ""),
+        ):
+            row = read_row(headings, cells)
+            self.assertEqual((row.protocols_off, row.suspended), (tuple(off.split()), False), headings)
+
+    def test_account_that_a_panel_has_closed_is_suspended(self) -> None:
+        for cells in ("y;y;n;y", "n;n;y;n"):
+            self.assertTrue(read_row("disableimap;disablepop3;postfix;access", cells).suspended)
+
+    def test_restriction_that_sora_lacks_or_cannot_read_refuses_the_line(self) -> None:
+        for headings, cells, reason in (
+            ("allow_nets", "192.0.2.0/24", "some networks"),
+            ("disableimap;postfix", "n;n", "gets no new mail"),
+            ("enabledeliver", "0", "gets no new mail"),
+            ("enableimap", "perhaps", "must be 1 or 0"),
+            ("protocols_off", "webmail", "none of the protocols"),
+        ):
+            self.assertIn(reason, read_row(headings, cells).reason)
+
+    def test_addresses_of_exchange_become_aliases_and_its_nickname_does_not(self) -> None:
+        row = read_row("Alias;EmailAddresses", "annb;SMTP:ann@example.org X500:/o=Firm/cn=Ann Berg smtp:ab@example.org")
+        self.assertEqual((row.email, row.aliases), ("ann@example.org", ("ab@example.org",)))
+        self.assertIn("type", read_row("EmailAddresses", "System.Collections.ArrayList").reason)
+        self.assertEqual(
+            read_row("Alias;Email addresses", "ab@example.org;home@example.net").aliases, ("ab@example.org",)
+        )

@@ -11,7 +11,9 @@ from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.migration.account_import import (
     CREATED,
     REPLACED,
+    RESTRICTED,
     AccountFileImport,
+    ExistingAccount,
     PlannedAccounts,
     read_imported_domains,
     skip_existing_account,
@@ -54,7 +56,33 @@ async def _plan_user(
         return SkippedPasswdLine(
             user.line, user.address, describe_taken_address(user.address, account.address, account.status)
         )
-    return REPLACED if replace else skip_existing_account(user.line, user.address)
+    return REPLACED if replace and user.hash else skip_existing_account(user.line, user.address)
+
+
+async def _lock_existing_account(
+    storage: CommandStorage, importing: AccountFileImport[PasswdUser], user: PasswdUser, *, replace: bool, dry_run: bool
+) -> bool | SkippedPasswdLine:
+    """Suspend the account of a locked user, and return as `AccountFileImport.plan_restriction`."""
+    from sora.mail.address_directory import read_holder
+    from sora.mail.delivery.forwards import list_outside_targets
+
+    try:
+        row = await read_holder(storage.store.accounts, user.address)
+    except NoSuchAccount:
+        return False
+    if row.address != user.address or row.status is AccountStatus.DELETED:
+        return False
+    facts = (await storage.store.access.read_facts([row.id]))[row.id]
+    account = ExistingAccount(
+        state=row.state,
+        protocols_off=row.protocols_off,
+        has_moved=bool(facts.last_sign_in or row.moved_at),
+        forwards_outside=bool(facts.forward and list_outside_targets(facts.forward, facts.own_domains)),
+    )
+    result = importing.plan_restriction(user.line, user.address, account, suspends=True, replace=replace)
+    if result is True and not dry_run:
+        await storage.store.accounts.set_status(row.id, AccountStatus.SUSPENDED)
+    return result
 
 
 async def _import_user(storage: CommandStorage, replace: bool, user: PasswdUser) -> str | SkippedPasswdLine:
@@ -62,16 +90,22 @@ async def _import_user(storage: CommandStorage, replace: bool, user: PasswdUser)
     from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 
     accounts = storage.store.accounts
-    password: dict[str, Any] = {"scram": find_scram_keys(user.hash), "networks": user.networks}
+    password: dict[str, Any] = {"scram": user.hash and find_scram_keys(user.hash), "networks": user.networks}
     try:
-        await accounts.create(user.address, user.hash, DEFAULT_MAILBOXES, **password)
+        if user.is_locked:
+            # The password comes last, so that an interruption leaves no open account.
+            account = await accounts.create(user.address, None, DEFAULT_MAILBOXES)
+            await accounts.set_status(account, AccountStatus.SUSPENDED)
+            await accounts.set_password(account, user.hash, **password)
+        else:
+            await accounts.create(user.address, user.hash, DEFAULT_MAILBOXES, **password)
     except LimitReached as error:
         return SkippedPasswdLine(user.line, user.address, str(error))
     except AccountExists as error:
         login = await accounts.find_login_account(user.address)
         if login is None or login.address != user.address or login.status is AccountStatus.DELETED:
             return SkippedPasswdLine(user.line, user.address, str(error))
-        if not replace:
+        if not (replace and user.hash):
             return skip_existing_account(user.line, user.address)
         main = login.main_credential
         # A new password ends the account's sign-ins.
@@ -91,7 +125,7 @@ async def _import_user(storage: CommandStorage, replace: bool, user: PasswdUser)
     help="The hash scheme of passwords that name none.",
     type=RECORDED_TEXT,
 )
-@click.option("--replace-passwords", "replace", is_flag=True, help="Replace the passwords of existing accounts, too.")
+@click.option("--replace-passwords", "replace", is_flag=True, help="Give existing accounts the passwords and locks.")
 @dry_run_option
 @json_option
 @pass_invocation
@@ -107,8 +141,8 @@ def import_passwd(
 ) -> None:
     """Create accounts with their passwords from FILE, a passwd-file of Dovecot (- is standard input).
 
-    Accounts that exist stay unchanged. Skipped lines are printed with the reason; the exit code is 1 if a line was
-    skipped for another reason.
+    A locked user becomes a suspended account. Accounts that exist stay unchanged. Skipped lines are printed with the
+    reason; the exit code is 1 if a line was skipped for another reason, or needs your attention.
     """
     importing = AccountFileImport(file, read_passwd_file(file, scheme=scheme, domain=domain), dry_run=dry_run)
 
@@ -124,9 +158,16 @@ def import_passwd(
             obstacle = domains.find_obstacle(user.address)
             if obstacle and await storage.store.accounts.locate_address(user.address) is None:
                 return SkippedPasswdLine(user.line, user.address, obstacle)
-            if dry_run:
-                return await _plan_user(storage, planned, replace, user)
-            return await _import_user(storage, replace, user)
+            locked = user.is_locked and await _lock_existing_account(
+                storage, importing, user, replace=replace, dry_run=dry_run
+            )
+            if isinstance(locked, SkippedPasswdLine):
+                return locked
+            if locked and user.hash is None:
+                return RESTRICTED
+            return await (
+                _plan_user(storage, planned, replace, user) if dry_run else _import_user(storage, replace, user)
+            )
 
         await importing.take_rows(take_user)
 

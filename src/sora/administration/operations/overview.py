@@ -28,6 +28,7 @@ _CSV_PAGE_SIZE: Final = 250
 CSV_HEADINGS: Final = (
     *("email", "name", "state", "messages", "storage", "quota"),
     *("last_sign_in", "not_since", "second_factor", "oldest_app_password", "mail_leaves", "deleted_storage"),
+    "protocols_off",
 )
 
 
@@ -131,7 +132,7 @@ def list_csv_cells(overview: AccountOverview) -> tuple[object, ...]:
     state = "list" if overview.is_list and account.deleted_at is None else account.state.value
     cells = account.email, overview.name, state, account.messages, account.size
     if details is None:
-        return (*cells, *[None] * (len(CSV_HEADINGS) - len(cells)))
+        return (*cells, *[None] * (len(CSV_HEADINGS) - len(cells) - 1), " ".join(account.protocols_off))
     return (
         *cells,
         "none" if details.quota is None else details.quota,
@@ -141,6 +142,7 @@ def list_csv_cells(overview: AccountOverview) -> tuple[object, ...]:
         details.oldest_app_password,
         " ".join(details.mail_leaves_by) or "no",
         details.deleted_size,
+        " ".join(account.protocols_off),
     )
 
 

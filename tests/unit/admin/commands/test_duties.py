@@ -107,7 +107,8 @@ class DutyCommandTests(CliTestCase):
         )
         self.run_words(f"forwards end-outside {ANN}")
         self.assertRegex(
-            self.run_words("accounts list --csv").stdout, rf"deleted_storage\s+{ANN},,active,0,0,none,,\S+,no,,no,0"
+            self.run_words("accounts list --csv").stdout,
+            rf"deleted_storage,protocols_off\s+{ANN},,active,0,0,none,,\S+,no,,no,0",
         )
 
     def test_explanation_follows_the_ban_and_the_rule_for_spam(self) -> None:

@@ -6,7 +6,7 @@ from sora.core.errors import DatabaseUnavailable
 from sora.protocols.sasl.passwords import hash_password, verify_password
 from sora.storage.interfaces.accounts import AccountStatus, LoginAccount
 from tests.support.long import long_test
-from tests.unit.admin.cli_case import USER, CliTestCase
+from tests.unit.admin.cli_case import RELAY, USER, CliTestCase
 
 ANN = "ann@example.com"
 MD5 = "$1$J2Q3fYEm$9B747gn5KyeU.0Jdhr8DT0"
@@ -59,7 +59,7 @@ class ImportTests(CliTestCase):
             "no domain:x",
             "ann:{PLAIN}secret",
             "empty@example.com::500",
-            "out@example.com:{PLAIN}secret::::::nologin=y",
+            "out@example.com:{PLAIN}secret::::::nopassword=y",
             "out@example.com:{PLAIN}secret::::::allow_nets=home",
             "tag+x@example.com:{PLAIN}secret",
             "twice@example.com:{PLAIN}secret",
@@ -73,7 +73,7 @@ class ImportTests(CliTestCase):
         self.assertEqual(out, "1 accounts created, 0 passwords replaced, 13 lines skipped\n")
         told = err.splitlines()
         self.assertEqual([int(line.partition(":")[0]) for line in told], [1, 2, 3, 4, 5, 6, 7, 9, 10, 11, 12, 13, 14])
-        for line, word in zip(told, ("eight", "", "--domain", "no pass", "nologin", "allow_nets"), strict=False):
+        for line, word in zip(told, ("eight", "", "--domain", "no pass", "nopassword", "allow_nets"), strict=False):
             self.assertIn(word, line)
         self.assertIn("this user is already in line 8", told[7])
         self.assertNotIn("secret", err)
@@ -97,6 +97,50 @@ class ImportTests(CliTestCase):
         self.assertIn(f"taken by {USER}", err)
         self.assertTrue(verify_password(b"new", self.hash_of()))
         self.assertIs(self.login(gone).status, AccountStatus.DELETED)
+
+    def list_states(self, *names: str) -> list[str]:
+        return [self.login(f"{name}@example.com").status.value for name in names]
+
+    def test_locked_users_become_suspended_accounts_that_keep_a_usable_hash(self) -> None:
+        locks = {"mark": f"!{MD5}", "inner": f"{{MD5-CRYPT}}*{MD5}", "outer": "!!{PLAIN}pä ss"}
+        locks |= {name: f"{MD5}::::::{name}=y" for name in ("nologin", "fail", "deny")}
+        bare = {"star": "*", "word": "SUSPENDED", "empty": "::::::nologin"}
+        out, err = self.run_import("".join(f"{name}@example.com:{rest}\n" for name, rest in (locks | bare).items()))
+        self.assertEqual((out, err), ("9 accounts created, 0 passwords replaced, 0 lines skipped\n", ""))
+        self.assertEqual(set(self.list_states(*locks, *bare)), {"suspended"})
+        for name in locks | bare:
+            hashes = [one.hash for one in self.login(f"{name}@example.com").credentials]
+            self.assertEqual([verify_password("pä ss".encode(), one) for one in hashes], [True] * (name in locks))
+
+    def test_plain_password_that_begins_like_a_lock_is_a_password(self) -> None:
+        self.run_import(f"{ANN}:!first\nbob@example.com:{{PLAIN}}*second", "--scheme", "PLAIN")
+        self.assertEqual(self.list_states("ann", "bob"), ["active", "active"])
+        self.assertTrue(verify_password(b"!first", self.hash_of(ANN)))
+
+    def test_later_lock_suspends_an_account_only_with_replace_passwords_and_nothing_activates_it(self) -> None:
+        self.run_import(f"{ANN}:{MD5}")
+        self.assertIn("add --replace-passwords", self.run_import(f"{ANN}:SUSPENDED", code=1)[1])
+        planned = self.run_import(f"{ANN}:SUSPENDED", "--replace-passwords", "--dry-run")[1]
+        self.assertEqual(
+            (self.list_states("ann"), planned), (["active"], f"1: {ANN}: the existing account becomes suspended\n")
+        )
+        for field in ("SUSPENDED", "SUSPENDED", MD5):
+            self.run_import(f"{ANN}:{field}", "--replace-passwords")
+            self.assertEqual((self.list_states("ann"), self.hash_of(ANN)), (["suspended"], "{CRYPT}" + MD5))
+
+    def test_lock_of_a_user_who_has_signed_in_here_is_only_named(self) -> None:
+        self.create(ANN)
+        self.successResultOf(self.storage.store.accounts.record_sign_ins([ANN]))
+        self.assertIn("has moved here", self.run_import(f"{ANN}:!{MD5}", "--replace-passwords", code=1)[1])
+        self.assertEqual(self.list_states("ann"), ["active"])
+        self.assertTrue(verify_password(b"first", self.hash_of(ANN)))
+
+    def test_locked_user_with_an_outside_forward_is_suspended_and_named(self) -> None:
+        self.create(ANN)
+        self.config.write_text(RELAY)
+        self.run_ok("forwards", "add", ANN, "ann@example.net", "-c", str(self.config))
+        self.assertIn("--no-password --status active", self.run_import(f"{ANN}:*", "--replace-passwords", code=1)[1])
+        self.assertEqual(self.list_states("ann"), ["suspended"])
 
     def test_passwd_import_applies_the_default_domain_and_password_scheme_options(self) -> None:
         self.run_import("ann:first:\nbob@example.net:$ecret", "--domain", "Example.COM", "--scheme", "plain")
