@@ -59,6 +59,7 @@ def make_files(installation: SampleInstallation) -> dict[str, str]:
         "script.sieve": SCRIPT,
         "message.eml": MESSAGE,
         "accounts.csv": f"email,password,aliases\ndee@{HOME},{PASSWORD},new@{installation.other_domain}\n",
+        "virtual": f"hello@{HOME} {ANN}\n",
         "passwd": f"{NEWCOMER}:{{PLAIN}}{PASSWORD}\n",
     }
 
@@ -101,6 +102,7 @@ class SampleValues:
             ("sieve *", "file|files|script", ["script.sieve"]),
             ("accounts import", "file", ["accounts.csv"]),
             ("accounts import-passwd", "file", ["passwd"]),
+            ("forwards import", "file", ["virtual"]),
             ("import-files", "path", ["message.eml"]),
             ("*-maildir", "path", ["Maildir"]),
             ("*_certificate|tls *", "name", ["mail.example.org"]),

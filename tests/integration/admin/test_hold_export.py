@@ -26,7 +26,9 @@ class HoldExportTests(MaildirCase):
     async def export(self, *options: str) -> dict[str, int]:
         path = self.folder / "export"
         report = json.loads(
-            await self.admin("export-maildir", "--email", USER, "--path", str(path), "--json", *options)
+            await self.admin(
+                "export-maildir", "--email", USER, "--path", str(path), "--json", "--with-held-mail", *options
+            )
         )
         self.assertEqual(report["problems"], [])
         self.written = report["messages"]

@@ -56,7 +56,7 @@ class HeldMailCase(unittest.TestCase):
 
     async def export_account(self, address: str, path: Path) -> None:
         """Export an account, and assert that an auditor gets each held message once."""
-        await self.run_command("export-maildir", "--email", address, "--path", str(path))
+        await self.run_command("export-maildir", "--email", address, "--path", str(path), "--with-held-mail")
         folders = [file.parent.parent.name for file in path.glob(".Deleted on hold*/cur/*")]
         self.assertCountEqual(folders, [".Deleted on hold.INBOX", ".Deleted on hold.Not stored"])
 

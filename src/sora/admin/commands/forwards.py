@@ -162,6 +162,7 @@ _COMMAND_LOCATIONS: Final = {
     "allow-outside": "commands.mail_rules:allow_outside",
     "end-outside": "commands.mail_rules:end_outside",
     "forbid-outside": "commands.mail_rules:forbid_outside",
+    "import": "commands.import_forwards:import_forwards",
     "list-outside": "commands.mail_rules:list_outside",
 }
 

@@ -1,0 +1,1 @@
+"""Imports the aliases, lists and forwards of another mail host."""
