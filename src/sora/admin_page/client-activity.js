@@ -17,7 +17,8 @@ const SHOWN_MAX = 50; // connections, and commands
  * @typedef {{protocol: string, peer: string, session: string, tally: Tally | null}} Connection
  * @typedef {{at: string, protocol: string, session: string, command: string, subject: string, status: string, is_last: boolean}} Command
  * @typedef {{until: string | null, commands: Command[], missing_nodes: string[], is_in_other_cell?: boolean}} Debug
- * @typedef {{email: string, select: (kind: string) => {id: string}[], load: () => Promise<void>}} Access
+ * @typedef {{email: string, select: (kind: string) => {id: string}[], load: () => Promise<void>,
+ *   forgetConnections: (protocol: string) => void}} Access
  */
 
 const formatTime = (/** @type {string} */ moment) => new Date(moment).toLocaleTimeString(locale);
@@ -74,6 +75,11 @@ export class ClientActivity {
     if (isOn && !(await askToConfirm(question, t("activity.off"), t("activity.off-about")))) return "";
     await call("updateAccount", {}, { ids: this.ids, body: { [isOn ? "without_protocols" : "with_protocols"]: [name] } });
     await this.access.load();
+    if (isOn) {
+      // They close a moment after the call.
+      this.access.forgetConnections(name);
+      this.connections &&= this.connections.filter((one) => one.protocol.replace("_proxy", "") !== name);
+    }
     return [t("done"), ...takeWarnings()].join(" ");
   }
 
@@ -100,14 +106,16 @@ export class ClientActivity {
       <div id="commands">${itemList(commands.slice(-SHOWN_MAX).reverse().map(commandRow))}</div>`;
   }
 
-  view() {
+  /** @param {boolean} signsIn false for a team, whose members use their own protocols */
+  view(signsIn) {
     const { connections } = this;
+    const hasChoices = signsIn || this.access.select("protocol").length > 0;
     return card(
       t("activity.title"),
       html`<div class="buttons">${this.button("show-activity", t(connections ? "activity.reload" : "activity.show"), () => this.load())}
         ${when(mayChange(), () => this.button("clean-flood", t("activity.flood"), this.onFlood))}</div>
       ${connections && this.details(connections)}
-      <h3 class="part">${t("activity.protocols")}</h3>${this.protocolChoices()}`,
+      ${when(hasChoices, () => html`<h3 class="part">${t("activity.protocols")}</h3>${this.protocolChoices()}`)}`,
       "activity",
     );
   }

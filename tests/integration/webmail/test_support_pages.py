@@ -33,6 +33,10 @@ class SupportPageTests(AdminPageTests):
             user.tick("#protocol-pop3:not(:checked)")
             user.browser.wait("!document.querySelector('#ways').textContent.includes('pop3')")
             self.assertEqual(user.manage("GET", f"/accounts/{BEA}")["protocols_off"], [])
+            user.manage("POST", "/teams", {"email": "team@example.org", "members": [BEA]})
+            user.browser.run("location.hash = '/accounts/team@example.org'")
+            user.see("team@example.org", "#account-title")
+            self.assertIsNone(user.browser.run("document.querySelector('#protocol-pop3')?.id"))
 
         await self.visit(use)
 

@@ -129,6 +129,9 @@ PLANS = {
     write_vcards(JO, f"{JO}|TEL:1", f"{JO}|NOTE:New", f"{JO}|X-PET:cat", JO): [1, "extends,extends,extends,present"],
     write_vcards(f"{JO}|BDAY:1950-01-02", f"{JO}|BDAY:1988-03-04"): [2, ""],
     write_vcards(JO, "FN:Al Roth|EMAIL:j@x.org", "FN:Jo Roth|EMAIL:k@x.org"): [3, ""],
+    write_vcards(*(f"N:{name}|EMAIL:j@x.org|BDAY:1950-01-02" for name in ("Roth;Jo", "Lang;Jo"))): [1, "extends"],
+    write_vcards(*(f"N:{name}|EMAIL:j@x.org|BDAY:1950-01-02" for name in ("Roth;Jo", "Roth;Al"))): [2, ""],
+    write_vcards(*(f"N:{name}|EMAIL:j@x.org" for name in ("Roth;Jo", "Lang;Jo"))): [2, ""],
 }
 RICH = write_vcards(
     "FN:Mr. Jo Roth Jr.|N:Roth;Johannes;;Mr.;Jr.|EMAIL:1@x|EMAIL:2@x|EMAIL:3@x|EMAIL:4@x|TEL:+491711234567|TEL:030-12"

@@ -7,7 +7,8 @@ import { t } from "../texts/texts.js";
 import { closeDialog, dialog, openDialog } from "../views/dialog.js";
 import { actOnce } from "../views/gestures.js";
 import { icon } from "../views/icons.js";
-import { changeCards, findDefaultBook, listMembers, listPeople, makeMemberPatch, searchCards } from "./address-book.js";
+import { changeCards, findDefaultBook, listGroups, listMembers, listPeople } from "./address-book.js";
+import { makeMemberPatch, searchCards } from "./address-book.js";
 import { readName, readTitle } from "./cards.js";
 import { cardAddress, cardSummary } from "./contact-view.js";
 import { attemptChange } from "./failures.js";
@@ -20,6 +21,11 @@ let search = { id: "", text: "" };
 
 /** Ask for the name of a group; null: a new one. */
 export function nameGroup(group) {
+  // Files of contacts know a group only by its name.
+  const check = ({ target }) => {
+    const isTaken = listGroups().some((one) => one.id !== group?.id && readName(one) === target.value.trim());
+    target.setCustomValidity(isTaken ? t("contacts.group-taken") : "");
+  };
   const submit = async (event) => {
     const name = { full: event.target.elements.name.value.trim() };
     closeDialog();
@@ -32,7 +38,7 @@ export function nameGroup(group) {
   const form = html`<form class="lines" @submit=${actOnce(submit)}>
     <label>${t("contacts.group-name")}
       <input name="name" dir="auto" required pattern=".*\\S.*" autofocus autocomplete="off"
-        .defaultValue=${group ? readName(group) : ""}>
+        .defaultValue=${group ? readName(group) : ""} @input=${check}>
     </label>
     <div class="buttons">
       <button type="button" class="named" @click=${closeDialog}>${t("cancel")}</button>

@@ -1,6 +1,7 @@
 // Drawings for buttons, on a field of 24 by 24, drawn with lines.
 
 import { html, svg } from "../templates.js";
+import { t } from "../texts/texts.js";
 
 const LINES = {
   archive: "M4 5h16v4H4zM5.5 9v10h13V9M10 13h4",
@@ -80,4 +81,9 @@ export function icon(name) {
   const line = svg`<path d=${LINES[name]}></path>`;
   const isSided = SIDED.includes(name);
   return html`<svg class="icon ${isSided ? "sided" : ""}" viewBox="0 0 24 24" aria-hidden="true">${line}</svg>`;
+}
+
+/** Return an icon that stands for a text, which screen readers say. */
+export function iconMark(drawing, key) {
+  return html`<span class="mark ${drawing}" title=${t(key)}>${icon(drawing)}<span class="spoken">${t(key)}</span></span>`;
 }

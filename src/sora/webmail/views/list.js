@@ -16,7 +16,7 @@ import { actionButton } from "./action-button.js";
 import { avatar } from "./avatar.js";
 import { startDragging, stopDragging } from "./dragging.js";
 import { focusConversation } from "./focus.js";
-import { icon } from "./icons.js";
+import { iconMark } from "./icons.js";
 import { rowLabels } from "./labels.js";
 import { findDays, findPosition, findTop } from "./list-days.js";
 import { listHead } from "./list-head.js";
@@ -72,10 +72,6 @@ function reveal(position) {
 }
 
 let revealed = "";
-
-function mark(drawing, key) {
-  return html`<span class="mark ${drawing}" title=${t(key)}>${icon(drawing)}<span class="spoken">${t(key)}</span></span>`;
-}
 
 /** Return a text with marks where a search has found something; undefined if it has found nothing there. */
 function marked(snippet) {
@@ -161,9 +157,9 @@ function row(email, position, isStop) {
         ${rowLabels(told.emails)}
         ${page === "search" ? folders(email) : nothing}
         ${told.hasDraft ? html`<span class="draft">${t("list.draft")}</span>` : nothing}
-        ${told.isAnswered ? mark("reply", "list.answered") : nothing}
-        ${email.hasAttachment ? mark("attachment", "list.attachment") : nothing}
-        ${told.isFlagged ? mark("star", "list.starred") : nothing}
+        ${told.isAnswered ? iconMark("reply", "list.answered") : nothing}
+        ${email.hasAttachment ? iconMark("attachment", "list.attachment") : nothing}
+        ${told.isFlagged ? iconMark("star", "list.starred") : nothing}
       </span>
       <span class="preview" dir="auto">${sendingMark}${marked(found?.preview) ?? shortPreview(email)}</span>
     </a>

@@ -64,6 +64,7 @@ export default {
   "entry.by-sharer": "die Person, der die Ordner gehören, kann das beenden",
   "entry.by-administrator": "die Administration kann das beenden",
   "entry.ends-rules": "Alle Regeln und blockierten Absender dieses Skripts wirken dann nicht mehr.",
+  "entry.ends-included": "Das Skript „{name}“, das nach den Regeln läuft",
 
   "trait.totp": "Authenticator-App",
   "trait.passkey": "Passkey",

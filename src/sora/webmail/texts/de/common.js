@@ -29,6 +29,7 @@ export default {
   "sign-in.expired": "Ihre Anmeldung ist abgelaufen. Melden Sie sich erneut an, um fortzufahren.",
   "sign-in.draft-safe": "Ihr begonnener Text bleibt erhalten.",
   "sign-in.wrong": "Die Adresse oder das Passwort ist falsch.",
+  "sign-in.switched-off": "Webmail ist für Ihr Konto ausgeschaltet. Wenden Sie sich an die Administration.",
   "sign-out": "Abmelden",
   "sign-out-everywhere": "Auf allen Geräten abmelden",
 

@@ -167,6 +167,8 @@ export default {
   "action.go-drafts": "Zu den Entwürfen",
   "action.go-sent": "Zu gesendeten E-Mails",
   "action.go-archive": "Zum Archiv",
+  "action.go-junk": "Zum Spam",
+  "action.go-trash": "Zum Papierkorb",
   "action.mark-read": "Als gelesen markieren",
   "action.mark-unread": "Als ungelesen markieren",
   "action.star": "Markieren",

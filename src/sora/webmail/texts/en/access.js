@@ -64,6 +64,7 @@ export default {
   "entry.by-sharer": "the owner of the folders can end this",
   "entry.by-administrator": "an administrator can end this",
   "entry.ends-rules": "All rules and blocked senders of this script stop working.",
+  "entry.ends-included": "The script “{name}”, which runs after the rules",
 
   "trait.totp": "Authenticator app",
   "trait.passkey": "Passkey",

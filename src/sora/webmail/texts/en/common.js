@@ -29,6 +29,7 @@ export default {
   "sign-in.expired": "Your sign-in has ended. Sign in again to continue.",
   "sign-in.draft-safe": "The text that you were writing is safe.",
   "sign-in.wrong": "The address or the password is wrong.",
+  "sign-in.switched-off": "The webmail is switched off for your account. Ask your administrator.",
   "sign-out": "Sign out",
   "sign-out-everywhere": "Sign out on all devices",
 

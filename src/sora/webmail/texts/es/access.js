@@ -64,6 +64,7 @@ export default {
   "entry.by-sharer": "el titular de las carpetas puede terminarlo",
   "entry.by-administrator": "un administrador puede terminarlo",
   "entry.ends-rules": "Todas las reglas y los remitentes bloqueados de este script dejan de aplicarse.",
+  "entry.ends-included": "El script «{name}», que se ejecuta después de las reglas",
 
   "trait.totp": "Aplicación de autenticación",
   "trait.passkey": "Llave de acceso",

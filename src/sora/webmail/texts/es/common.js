@@ -29,6 +29,7 @@ export default {
   "sign-in.expired": "Su sesión ha terminado. Vuelva a iniciar sesión para continuar.",
   "sign-in.draft-safe": "El texto que estaba escribiendo está a salvo.",
   "sign-in.wrong": "La dirección o la contraseña es incorrecta.",
+  "sign-in.switched-off": "El correo web está desactivado para su cuenta. Consulte con la administración.",
   "sign-out": "Cerrar sesión",
   "sign-out-everywhere": "Cerrar sesión en todos los dispositivos",
 

@@ -164,6 +164,8 @@ export default {
   "action.go-drafts": "Ir a Borradores",
   "action.go-sent": "Ir a Enviados",
   "action.go-archive": "Ir a Archivo",
+  "action.go-junk": "Ir a Spam",
+  "action.go-trash": "Ir a Papelera",
   "action.mark-read": "Marcar como leído",
   "action.mark-unread": "Marcar como no leído",
   "action.star": "Destacar",

@@ -64,6 +64,7 @@ export default {
   "entry.by-sharer": "le titulaire des dossiers peut y mettre fin",
   "entry.by-administrator": "un administrateur peut y mettre fin",
   "entry.ends-rules": "Toutes les règles et tous les expéditeurs bloqués de ce script cessent de s’appliquer.",
+  "entry.ends-included": "Le script « {name} », exécuté après les règles",
 
   "trait.totp": "Application d’authentification",
   "trait.passkey": "Clé d’accès",

@@ -29,6 +29,7 @@ export default {
   "sign-in.expired": "Votre session a pris fin. Reconnectez-vous pour continuer.",
   "sign-in.draft-safe": "Le texte que vous écriviez est conservé.",
   "sign-in.wrong": "L’adresse ou le mot de passe est incorrect.",
+  "sign-in.switched-off": "Le webmail est désactivé pour votre compte. Adressez-vous à votre administrateur.",
   "sign-out": "Se déconnecter",
   "sign-out-everywhere": "Se déconnecter de tous les appareils",
 

@@ -161,6 +161,8 @@ export default {
   "action.go-drafts": "Aller aux brouillons",
   "action.go-sent": "Aller aux messages envoyés",
   "action.go-archive": "Aller aux archives",
+  "action.go-junk": "Aller au spam",
+  "action.go-trash": "Aller à la corbeille",
   "action.mark-read": "Marquer comme lu",
   "action.mark-unread": "Marquer comme non lu",
   "action.star": "Suivre",

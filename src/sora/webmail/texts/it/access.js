@@ -64,6 +64,7 @@ export default {
   "entry.by-sharer": "il titolare delle cartelle può terminarlo",
   "entry.by-administrator": "un amministratore può terminarlo",
   "entry.ends-rules": "Tutte le regole e i mittenti bloccati di questo script smettono di funzionare.",
+  "entry.ends-included": "Lo script «{name}», eseguito dopo le regole",
 
   "trait.totp": "App di autenticazione",
   "trait.passkey": "Passkey",

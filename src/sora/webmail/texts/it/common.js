@@ -29,6 +29,7 @@ export default {
   "sign-in.expired": "La sessione è terminata. Accedere di nuovo per continuare.",
   "sign-in.draft-safe": "Il testo in corso di scrittura è al sicuro.",
   "sign-in.wrong": "L’indirizzo o la password non sono corretti.",
+  "sign-in.switched-off": "La webmail è disattivata per questo account. Rivolgersi all’amministratore.",
   "sign-out": "Esci",
   "sign-out-everywhere": "Esci da tutti i dispositivi",
 

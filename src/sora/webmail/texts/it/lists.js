@@ -164,6 +164,8 @@ export default {
   "action.go-drafts": "Vai alle bozze",
   "action.go-sent": "Vai alla posta inviata",
   "action.go-archive": "Vai all’archivio",
+  "action.go-junk": "Vai allo spam",
+  "action.go-trash": "Vai al cestino",
   "action.mark-read": "Segna come letto",
   "action.mark-unread": "Segna come da leggere",
   "action.star": "Aggiungi a Speciali",

@@ -64,6 +64,7 @@ export default {
   "entry.by-sharer": "de eigenaar van de mappen kan dit beëindigen",
   "entry.by-administrator": "een beheerder kan dit beëindigen",
   "entry.ends-rules": "Alle regels en geblokkeerde afzenders van dit script werken dan niet meer.",
+  "entry.ends-included": "Het script ‘{name}’, dat na de regels wordt uitgevoerd",
 
   "trait.totp": "Authenticator-app",
   "trait.passkey": "Passkey",

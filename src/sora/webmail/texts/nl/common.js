@@ -29,6 +29,7 @@ export default {
   "sign-in.expired": "Uw aanmelding is verlopen. Meld u opnieuw aan om verder te gaan.",
   "sign-in.draft-safe": "De tekst die u aan het schrijven was, is bewaard.",
   "sign-in.wrong": "Het adres of het wachtwoord is onjuist.",
+  "sign-in.switched-off": "Webmail is uitgeschakeld voor uw account. Neem contact op met uw beheerder.",
   "sign-out": "Afmelden",
   "sign-out-everywhere": "Afmelden op alle apparaten",
 

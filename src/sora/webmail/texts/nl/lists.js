@@ -152,6 +152,8 @@ export default {
   "action.go-drafts": "Naar Concepten",
   "action.go-sent": "Naar Verzonden",
   "action.go-archive": "Naar Archief",
+  "action.go-junk": "Naar Spam",
+  "action.go-trash": "Naar Prullenbak",
   "action.mark-read": "Markeren als gelezen",
   "action.mark-unread": "Markeren als ongelezen",
   "action.star": "Ster geven",

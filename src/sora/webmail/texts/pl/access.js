@@ -64,6 +64,7 @@ export default {
   "entry.by-sharer": "może to zakończyć właściciel folderów",
   "entry.by-administrator": "może to zakończyć administrator",
   "entry.ends-rules": "Wszystkie reguły i blokady nadawców z tego skryptu przestaną działać.",
+  "entry.ends-included": "Skrypt „{name}”, uruchamiany po regułach",
 
   "trait.totp": "Aplikacja uwierzytelniająca",
   "trait.passkey": "Klucz dostępu",

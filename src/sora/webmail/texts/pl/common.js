@@ -29,6 +29,7 @@ export default {
   "sign-in.expired": "Sesja się zakończyła. Zaloguj się ponownie, aby kontynuować.",
   "sign-in.draft-safe": "Pisany tekst jest bezpieczny.",
   "sign-in.wrong": "Adres lub hasło jest nieprawidłowe.",
+  "sign-in.switched-off": "Poczta w przeglądarce jest wyłączona dla tego konta. Skontaktuj się z administratorem.",
   "sign-out": "Wyloguj się",
   "sign-out-everywhere": "Wyloguj się na wszystkich urządzeniach",
 

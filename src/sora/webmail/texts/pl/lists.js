@@ -209,6 +209,8 @@ export default {
   "action.go-drafts": "Przejdź do wersji roboczych",
   "action.go-sent": "Przejdź do wysłanych",
   "action.go-archive": "Przejdź do archiwum",
+  "action.go-junk": "Przejdź do spamu",
+  "action.go-trash": "Przejdź do kosza",
   "action.mark-read": "Oznacz jako przeczytane",
   "action.mark-unread": "Oznacz jako nieprzeczytane",
   "action.star": "Oznacz gwiazdką",

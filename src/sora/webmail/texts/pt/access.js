@@ -64,6 +64,7 @@ export default {
   "entry.by-sharer": "o titular das pastas pode encerrar isto",
   "entry.by-administrator": "um administrador pode encerrar isto",
   "entry.ends-rules": "Todas as regras e os remetentes bloqueados deste script deixam de valer.",
+  "entry.ends-included": "O script «{name}», executado depois das regras",
 
   "trait.totp": "App autenticador",
   "trait.passkey": "Chave de acesso",

@@ -29,6 +29,7 @@ export default {
   "sign-in.expired": "A sua sessão terminou. Inicie sessão novamente para continuar.",
   "sign-in.draft-safe": "O texto que você estava escrevendo está salvo.",
   "sign-in.wrong": "O endereço ou a senha estão incorretos.",
+  "sign-in.switched-off": "O webmail está desativado para a sua conta. Contacte o administrador.",
   "sign-out": "Sair",
   "sign-out-everywhere": "Sair em todos os dispositivos",
 

@@ -158,6 +158,8 @@ export default {
   "action.go-drafts": "Ir para os rascunhos",
   "action.go-sent": "Ir para os enviados",
   "action.go-archive": "Ir para o arquivo",
+  "action.go-junk": "Ir para o spam",
+  "action.go-trash": "Ir para o lixo",
   "action.mark-read": "Marcar como lida",
   "action.mark-unread": "Marcar como não lida",
   "action.star": "Marcar com estrela",
