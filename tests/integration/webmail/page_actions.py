@@ -1,5 +1,10 @@
 """Scripts and steps that several tests run in the webmail."""
 
+import base64
+
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+
 from tests.integration.webmail.webmail_user import WebmailUser, write_import
 
 RELAY = """
@@ -8,6 +13,18 @@ type = "smtp"
 smtp_host = "127.0.0.1:{port}"
 smtp_tls = false
 """
+PUSH_HOST = "127.0.0.1:9"
+CLIENT_KEY = ec.derive_private_key(7, ec.SECP256R1()).public_key()
+SUBSCRIPTION = {
+    "endpoint": f"https://{PUSH_HOST}/device",
+    "keys": {
+        name: base64.urlsafe_b64encode(value).decode().rstrip("=")
+        for name, value in (
+            ("p256dh", CLIENT_KEY.public_bytes(Encoding.X962, PublicFormat.UncompressedPoint)),
+            ("auth", bytes(16)),
+        )
+    },
+}
 ATTACH = """(() => {
   const files = new DataTransfer();
   files.items.add(new File(["a,b"], "table.csv", { type: "text/csv" }));

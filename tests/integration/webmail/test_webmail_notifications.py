@@ -1,34 +1,19 @@
 """Notifications by Web Push in a real browser. The test takes the place of the push service."""
 
-import base64
 import json
 import queue
 import re
 from collections.abc import Mapping
 from typing import Any
 
-from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-
 from sora.relay.push_service import PushServiceClient
 from sora.storage.interfaces.push_subscriptions import PushSubscription
 from tests.integration.serving import ANNA, TIMEOUT
+from tests.integration.webmail.page_actions import PUSH_HOST, SUBSCRIPTION
 from tests.integration.webmail.sample_mail import END_SIGN_IN, make_message
 from tests.integration.webmail.webmail_user import TABLE, WebmailTests, WebmailUser, write_import
 from tests.support.long import long_test
 
-PUSH_HOST = "127.0.0.1:9"
-CLIENT_KEY = ec.derive_private_key(7, ec.SECP256R1()).public_key()
-SUBSCRIPTION = {
-    "endpoint": f"https://{PUSH_HOST}/device",
-    "keys": {
-        name: base64.urlsafe_b64encode(value).decode().rstrip("=")
-        for name, value in (
-            ("p256dh", CLIENT_KEY.public_bytes(Encoding.X962, PublicFormat.UncompressedPoint)),
-            ("auth", bytes(16)),
-        )
-    },
-}
 FAKE_PUSH_MANAGER = f"""(() => {{
   const given = {json.dumps(SUBSCRIPTION)};
   const subscription = {{ ...given, toJSON: () => given, unsubscribe: async () => localStorage.removeItem("pushed") }};
