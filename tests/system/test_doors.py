@@ -47,7 +47,7 @@ NOT_STEPS = {
         "PUT /certificates/{name}"
     ),
     "needs another mail server or its files; tests/integration/clients has them": (
-        "import-files; import-maildir; migrate-dovecot; pull; mailboxes fix-utf7"
+        "forwards import; import-files; import-maildir; migrate-dovecot; pull; mailboxes fix-utf7"
     ),
     "needs an OpenID provider or an authenticator app, which the installation lacks": (
         "providers main-passwords; providers release; second-factor require; POST /provider-links/release; "
