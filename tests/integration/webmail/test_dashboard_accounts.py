@@ -9,7 +9,8 @@ from tests.support.waiting import wait_until
 
 CARL, DORA = "carl@example.org", "dora@example.org"
 TABLE = (
-    f"email;password;quota;room;name\n{CARL};{PASSWORD};2gb;7;Carl Berg\n{DORA};;;\n{ANNA};;;\neve@example.org;;12;\n"
+    f"email;password;quota;room;name;enable_pop\n{CARL};{PASSWORD};2gb;7;Carl Berg;0\n"
+    f"{DORA};;;\n{ANNA};;;\neve@example.org;;12;\n"
 )
 CHOOSE_FILE = """(() => {
   const [field, transfer] = [document.querySelector("#table"), new DataTransfer()];
@@ -52,6 +53,7 @@ class AccountListTests(AdminPageTests):
         user.see("Line 4:", "dialog")
         user.see("Created: 2 of 4", "dialog")
         self.assertEqual(user.manage("GET", f"/profiles/{CARL}")["name"], "Carl Berg")
+        self.assertEqual(user.manage("GET", f"/accounts/{CARL}")["protocols_off"], ["pop3"])
         open_imap(user, DORA, user.read("dialog code")).logout()
         user.see("Close", "dialog .buttons")
         user.click("Close")

@@ -51,6 +51,11 @@ CHANGE_SENDER = f"""(async () => {{
   changeSender(draft, club);
   return {{ plain, html: draft.html, bcc: draft.bcc.map((one) => one.email), names: [club.name, work.name] }};
 }})()"""
+DESCRIBE_FILES = f"""(async () => {{
+  const {{ makeDraft, toEmail }} = await {write_import("writing/draft.js")};
+  const attachments = ["multipart/related", "text/html"].map((type) => ({{ blobId: "b", type, name: "page" }}));
+  return toEmail({{ ...makeDraft({{ isPlain: true }}), attachments }}, "m").attachments.map((one) => one.type);
+}})()"""
 READ_COLOURS = """(() => {
   const theirs = document.querySelector("blockquote p");
   const [own, text, box] = [document.querySelector(".quotation"), theirs, theirs.parentElement]
@@ -570,6 +575,8 @@ class WritingTests(WebmailTests):
         def visit(user: WebmailUser) -> None:
             user.sign_in()
             self.check_change_of_sender(user)
+            # JMAP takes no file with the type of a saved web page.
+            self.assertEqual(user.browser.run(DESCRIBE_FILES), ["application/octet-stream", "text/html"])
             self.check_completion(user)
 
         await self.visit(visit)
