@@ -98,13 +98,35 @@ class ReadMarksTests(BlockingStoreCase):
         await self.store.recoveries.restore(self.work, ALL_EXPUNGED, self.work, limit=9)
         self.assertEqual(await self.list_read(), [3, 4])
 
+    async def test_marks_of_messages_that_are_deleted_around_each_other_stay_apart(self) -> None:
+        await self.fill(3, self.work)
+        await self.give("read")
+        await self.mark([3, 4, 5], self.bob)
+        await self.store.messages.remove(self.work, [3], self.actor)
+        await self.mark([2, 6], self.bob)
+        await self.mark([4], self.bob, is_read=False)
+        await self.store.messages.remove(self.work, [1, 6], self.actor)
+        await self.mark([2], self.bob, is_read=False)
+        await self.mark([4], self.bob)
+        await self.store.messages.remove(self.work, [2], self.actor)
+        await self.store.messages.remove(self.work, [4, 5], self.actor)
+        await self.store.recoveries.restore(self.work, ALL_EXPUNGED, self.inbox, limit=9)
+        self.assertEqual(await self.list_read("INBOX"), [1, 3, 4, 5, 6])
+
+    async def test_messages_with_gaps_between_them_leave_one_range_behind(self) -> None:
+        left = await self.leave_gaps()
+        await self.mark([3], self.bob, is_read=False)
+        await self.store.bodies.collect_garbage(grace=-1.0, generation=0.0, limit=500)
+        await self.store.messages.move(self.work, left, self.inbox, self.actor)
+        self.assertEqual((self.count_ranges("deleted_uids"), len(await self.list_read("INBOX"))), (1, 98))
+
     async def leave_gaps(self) -> list[int]:
         """Let Bob read every second of 200 messages, and delete the others and the first. Returns the rest."""
         await self.fill(197, self.work)
         await self.give("read")
         await self.mark(range(1, 201, 2), self.bob)
         await self.store.messages.remove(self.work, [1, *range(2, 201, 2)], self.actor)
-        self.assertEqual((self.count_ranges(), self.count_ranges("deleted_uids")), (100, 1))
+        self.assertEqual(self.count_ranges(), 100)
         return list(range(3, 201, 2))
 
     async def test_next_mark_merges_the_ranges_across_deleted_messages(self) -> None:
