@@ -39,12 +39,16 @@ class OrganisationMoveTests(RestoredCellCase):
             self.assertEqual(await find_wrong_routes(name, store.database, self.cells.directory), {})
 
     @long_test
-    async def test_copied_right_keeps_its_origin_and_its_level(self) -> None:
+    async def test_copied_right_keeps_its_origin_its_level_and_the_marks_of_its_holder(self) -> None:
         await self.make_organisation()
         rights = parse_right_words("read", reader_marks_seen=False)
         await self.one.grants.change_rights(self.work, KIM, RightsEdit.REPLACE, rights, negative=False)
         copy = await self.one.mailboxes.create(self.account, NewMailbox("Work/copy"))
+        kim, _ = (await self.one.accounts.read_account(KIM)).id, await self.fill(3, copy.id)
+        self.sql("one", f"SELECT note_seen({kim}, {copy.id}, '{{2,2}}', true, 9)")
         await self.move("two", DOMAIN)
+        marks = f"SELECT flags, modseq = 9 FROM list_messages_for_reader({kim}, {copy.id}, 0, 0) ORDER BY uid"  # noqa: S608
+        self.assertEqual(self.sql("two", marks), [(0, False), (1, True), (0, False)])
         [entry] = await self.two.grants.read_acl_entries(copy.id)
         self.assertEqual((entry.grant.rights, entry.origin), (rights, "Work"))
 

@@ -141,6 +141,17 @@ class CachedReadTests(DatabaseTests):
         await self.other.messages.store_flags(self.inbox, [change], reader=reader)
         self.assertTrue(self.selected.state.is_behind())
 
+    async def test_private_mark_does_not_wake_the_listeners_of_its_process(self) -> None:
+        reader = await self.store.accounts.create("ben@example.org", "x", DEFAULT_MAILBOXES)
+        await self.insert(self.store)
+        woken: list[int] = []
+        self.patch(self.store.database, "_notify_listeners", lambda mailbox, _: woken.append(mailbox))
+        for flags, expected in ((SEEN, []), (SEEN | DELETED, [self.inbox])):
+            await self.store.messages.store_flags(
+                self.inbox, [FlagChange((1,), FlagChangeMode.ADD, flags, ())], reader=reader
+            )
+            self.assertEqual(woken, expected)
+
     async def test_process_makes_no_database_query_when_it_is_notified_of_its_own_change(self) -> None:
         heard: Deferred[None] = Deferred()
         await self.insert(self.store)

@@ -85,6 +85,18 @@ class PartialRestoreTests(unittest.SynchronousTestCase):
         self.restore("Work", "Work/May")
         self.assertEqual((self.count_messages(), len(refs)), ({"Work": 3, "Work/May": 1}, 4))
 
+    def test_messages_return_with_the_marks_of_a_reader(self) -> None:
+        live, saved = (
+            self.wait(store.accounts.create("bob@example.org", HASH, [NewMailbox("INBOX")], permanent_id=make_id(2)))
+            for store in (self.live, self.saved)
+        )
+        work, change = self.find("Work").id, FlagChange((3,), FlagChangeMode.ADD, SEEN, ())
+        self.wait(self.saved.messages.store_flags(work, [change], reader=saved))
+        self.empty("INBOX", "Work")
+        self.restore("Work")
+        columns = self.wait(self.live.mailboxes.open(self.account, "Work", claim_recent=False, reader=live)).columns
+        self.assertEqual(list(columns.flags), [0, 0, SEEN])
+
     def test_mailbox_that_is_renamed_during_the_restore_gets_its_mail_under_the_new_name(self) -> None:
         self.empty("INBOX", "Workshop")
         read = self.bodies.read_bodies

@@ -4,12 +4,15 @@ import shutil
 from types import SimpleNamespace
 from typing import Any
 
+from twisted.internet.defer import succeed
+
 from sora.core.quota import QuotaLimits
 from sora.mail.account_report import AccountReport
-from sora.migration.dovecot.config import DovecotConfiguration, DovecotNamespaces
+from sora.migration.dovecot.config import DovecotConfiguration, DovecotNamespaces, DovecotSection
 from sora.migration.dovecot.doveadm import DovecotMailLocation
-from sora.migration.dovecot.move_directions import MoveToDovecot, MoveTools
+from sora.migration.dovecot.move_directions import MoveToDovecot, MoveTools, MoveToSora
 from sora.migration.dovecot.moves import AccountMoves, MovePlan
+from sora.migration.dovecot.routes import RouteComparison
 from sora.migration.dovecot.scripts import DovecotScripts
 from sora.migration.dovecot.survey import DovecotSurvey
 from sora.migration.maildir.import_options import ImportOptions
@@ -72,6 +75,20 @@ class MoveBackTests(AccountCase):
         self.get_result(move.prepare())
         self.assertEqual(self.get_result(move.finish()), [])
         self.assertRegex(self.steps[-1], "filter rules: it stays behind.*earlier version there is deleted: unknown")
+
+    def test_private_marks_in_a_shared_namespace_stop_the_move_to_sora(self) -> None:
+        self.patch(RouteComparison, "find_lost_rules", lambda _: succeed([]))
+        dovecot: Any = self.tools.dovecot
+        for location, mailbox, count in (
+            ("INDEXPVT=~/x", "shared/bob", 1),
+            ("INDEXPVT=~/x", "A", 0),
+            ("", "shared/bob", 0),
+        ):
+            section = DovecotSection("namespace", "s", {"type": "shared", "prefix": "shared/", "location": location})
+            dovecot.find_namespaces = lambda *_, one=section: DovecotNamespaces((one,))
+            dovecot.list_mailboxes = lambda _, name=mailbox: [name]
+            lost = self.get_result(MoveToSora(self.tools, self.account, ANN, self.location).find_lost_settings())
+            self.assertEqual(["stay behind" in text and "seen_per_user" in text for text in lost], [True] * count)
 
     def copy_user(self) -> AccountReport:
         self.get_result(self.tools.copy_user(report := AccountReport(ANN, "")))
