@@ -267,5 +267,5 @@ class DomainAdministratorTests(RemovalCase):
         details = {one["account"]["email"]: one["details"] is not None for one in rows}
         self.assertEqual({one: details[one] for one in details if one[0] != "("}, {ANN: True, BOB: True, BOSS: False})
         self.assertIn(
-            f"{BOSS},,active,0,0,,,,,,,\r\n", self.call("GET", "/account-overview.csv", **self.ann).body.decode()
+            f"{BOSS},,active,0,0,,,,,,,,\r\n", self.call("GET", "/account-overview.csv", **self.ann).body.decode()
         )
