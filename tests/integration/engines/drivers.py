@@ -52,6 +52,9 @@ _COMMAND_PATHS: Final = {
     "PerformActions": "/actions",
     "SetWindowRect": "/window/rect",
     "ElementSendKeys": "/element/{id}/value",
+    "NewWindow": "/window/new",
+    "SwitchToWindow": "/window",
+    "CloseWindow": "/window",
 }
 
 
@@ -123,14 +126,15 @@ class HttpDriverSession:
     def __init__(self, display: VirtualDisplay, program: str, capabilities: dict[str, Any]) -> None:
         [self._port] = free_ports(1)
         display.start_server(self._port, program, f"--port={self._port}")
-        self._id = self._post_json("/session", {"capabilities": {"alwaysMatch": capabilities}})["sessionId"]
+        self._id = self._send_json("POST", "/session", {"capabilities": {"alwaysMatch": capabilities}})["sessionId"]
 
     def send_command(self, name: str, **parameters: Any) -> Any:
-        return self._post_json(f"/session/{self._id}{_COMMAND_PATHS[name].format(**parameters)}", parameters)
+        path = f"/session/{self._id}{_COMMAND_PATHS[name].format(**parameters)}"
+        return self._send_json("DELETE" if name == "CloseWindow" else "POST", path, parameters)
 
-    def _post_json(self, path: str, body: dict[str, Any]) -> Any:
+    def _send_json(self, method: str, path: str, body: dict[str, Any]) -> Any:
         with closing(HTTPConnection(HOST, self._port, timeout=LIMIT)) as connection:
-            connection.request("POST", path, json.dumps(body), {"Content-Type": "application/json"})
+            connection.request(method, path, json.dumps(body), {"Content-Type": "application/json"})
             answer = connection.getresponse()
             value = json.load(answer)["value"]
         if answer.status != 200:
@@ -159,7 +163,7 @@ class MarionetteSession:
         _, _, error, result = self._read_packet()
         if error:
             raise DriverRefusal(f"{error['error']}: {error['message']}")
-        return result.get("value")
+        return result.get("value", result) if isinstance(result, dict) else result
 
     def _read_packet(self) -> Any:
         length = b""

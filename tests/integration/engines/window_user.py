@@ -92,6 +92,19 @@ class WindowUser:
         if self._engine.has_safari_focus:
             self.run(_IMITATE_SAFARI_FOCUS)
 
+    def open_tab(self) -> str:
+        """Open a tab, use it from now on, and return it. It gets a window, because WebKit's driver shows no new tab."""
+        handle = str(self._session.send_command("NewWindow", type="window")["handle"])
+        self._session.send_command("SwitchToWindow", handle=handle)
+        self.resize_window(1_300)
+        return handle
+
+    def close_tab(self, following: str) -> None:
+        """Close the tab that is in use, without the question that its page would ask, and use another one."""
+        self.run("void (BeforeUnloadEvent.prototype.preventDefault = () => {})")
+        self._session.send_command("CloseWindow")
+        self._session.send_command("SwitchToWindow", handle=following)
+
     def sign_in(self, url: str) -> None:
         """Open either page, and sign in as Anna."""
         self.open_page(url)
@@ -194,13 +207,14 @@ class WindowTests(ServiceTests):
     """Base class of tests with both pages, a relay and a window."""
 
     timeout = 600
+    undo_delay = "0s"
 
     async def visit(self, engine: BrowserEngine, *steps: Callable[[WindowUser], None]) -> None:
         """Start a server and a browser, and run some steps in a thread. No script of the page may fail."""
         require("Xvfb", engine.need)
         self.relay = self.enterContext(SmtpSink())
         tables = (webmail_user.TABLE, admin_page_user.TABLE, RELAY.format(port=self.relay.port))
-        sora, self.server = await self.serve(*tables, '[submission]\nundo_delay = "0s"')
+        sora, self.server = await self.serve(*tables, f'[submission]\nundo_delay = "{self.undo_delay}"')
         self.admin_port = sora.roles.apis.listeners["http_api"].bound_address.port
         self.webmail_url = f"http://{HOST}:{self.server.ports['http_user_api']}/"
 
