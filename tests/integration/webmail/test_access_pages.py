@@ -116,9 +116,9 @@ class AdminPageAccessTests(AdminPageTests):
             self.assertEqual(
                 [[saved.get((reader, name)) for name in ("P", "P/a", "P/a/x")] for reader in (ANNA, CARL, DAN)],
                 [
-                    [("edit", None), ("read", None), ("read", None)],
+                    [("edit", None), ("read", None), ("read", "P/a")],
                     [("edit", None), ("edit", "P"), ("edit", "P/a")],
-                    [("read", None), None, ("read", None)],
+                    [("read", None), None, ("read", "P")],
                 ],
             )
 
