@@ -183,11 +183,16 @@ _SETTINGS: Final = {
 _FOLDERS: Final = {
     "subscribing": PageAction(["hidden"]),
     "renaming": PageAction(["old name", "new name"], _FORM_STAYS, ["webmail/settings/mailbox-editing.js storePlace"]),
-    "deleting": PageAction(["there", "gone"], _FORM_STAYS, ["webmail/settings/mailbox-editing.js deleteMailbox"]),
+    "deleting": PageAction(["there", "gone"], _FORM_STAYS, ["webmail/settings/mailbox-deleting.js deleteMailbox"]),
     "undo_of_deleting": PageAction(
         ["rule has the name", "rule has the id"],
         "Rules find the restored folder by its name.",
         ["webmail/settings/scripts.js updateRuleMailboxes"],
+    ),
+    "restoring_all_its_mail": PageAction(
+        ["there", "there"],
+        "A folder returns with its mail. Mail of other folders follows, and stays listed as deleted until then.",
+        ["webmail/settings/deleted-mail.js restoreEmails"],
     ),
     "end_of_sharing": PageAction(["shared", "private"], _FORM_STAYS, ["webmail/settings/sharing.js setLevel"]),
 }

@@ -177,18 +177,18 @@ class WebmailAccessTests(FolderTests):
         await self.create_team()
         await self.visit(visit)
 
-    async def test_share_dialog_includes_the_subfolders_if_they_are_ticked(self) -> None:
+    async def test_share_dialog_opens_the_subfolders_that_a_person_lacks(self) -> None:
         def visit(user: WebmailUser) -> None:
             with self.connect() as client:
                 client.create("INBOX/old")
             user.sign_in()
             user.click("Folder actions")
             user.click("Share …")
-            user.wait_for_text("Include the existing subfolders: old")
-            user.browser.run("document.querySelector('.sharing .subfolders input').click()")
-            user.browser.run("document.querySelector('.sharing input').focus()")
+            user.wait("document.activeElement.matches('.sharing input')")
             user.browser.write(TEAM)
             user.browser.press("Enter")
+            user.wait_for_text("Subfolders without this share: old.")
+            user.click("Share these too")
             self.wait_until(lambda: self.read_rights("INBOX/old") == "lr", "the subfolder is shared")
             user.browser.run("location.hash = '/settings/access'")
             user.wait_for_text("Read: Inbox, Inbox/old (from Inbox)")

@@ -11,6 +11,7 @@ from tests.integration.webmail.cut_case import WebmailCutTests
 from tests.integration.webmail.cutting import Prepared
 from tests.integration.webmail.folder_case import TEAM
 from tests.integration.webmail.page_actions import PUSH_HOST, SUBSCRIPTION
+from tests.integration.webmail.sample_mail import make_message
 from tests.support.long import long_test
 
 IMITATE_PUSH = f"""(() => {{
@@ -209,6 +210,16 @@ class FolderCutTests(WebmailCutTests):
             return id and f"rule has the {'id' if json.dumps(id) in self.read_scripts()['own']['text'] else 'name'}"
 
         return ["Undo"], read_state
+
+    def prepare_restoring_all_its_mail(self, name: str) -> Prepared:
+        with self.connect() as client:
+            client.create(name)
+            client.append(name, "", "", make_message(name))
+            client.delete(name)
+        self.go_to("/settings/deleted")
+        self.see(name)
+        self.press(".above input")
+        return [".above .primary"], lambda: "there" if self.find_folder(name) else "gone"
 
     def prepare_end_of_sharing(self, name: str) -> Prepared:
         self.open_folders(name)

@@ -15,6 +15,7 @@
  * @property {number} unreadThreads
  * @property {Record<string, boolean>} myRights
  * @property {boolean} isSubscribed
+ * @property {Record<string, Record<string, boolean>> | null} [shareWith] the rights of each principal
  *
  * @typedef {object} BodyPart
  * @property {string | null} partId

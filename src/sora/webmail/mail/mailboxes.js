@@ -96,6 +96,15 @@ export function listAllMailboxes() {
   return listAccounts().flatMap(({ id }) => listMailboxTree(id).map(({ mailbox }) => mailbox));
 }
 
+/** Return the mailboxes below one, level by level, each with its path from there. */
+export function listSubfolders(top) {
+  const children = Map.groupBy(state.mailboxes.values(), (one) => one.parentId);
+  const found = [{ mailbox: top, path: "" }];
+  for (const { mailbox: parent, path } of found)
+    for (const mailbox of children.get(parent.id) ?? []) found.push({ mailbox, path: `${path && `${path}/`}${mailbox.name}` });
+  return found.slice(1);
+}
+
 /** Return the member of `myRights` that setting a keyword needs. */
 export function findKeywordRight(keyword) {
   return keyword === "$seen" ? "maySetSeen" : "maySetKeywords";

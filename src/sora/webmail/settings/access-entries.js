@@ -49,6 +49,11 @@ export function nameMailbox(name) {
   return name.replace(/^(INBOX|Archive|Drafts|Junk|Sent|Trash)(?=\/|$)/, (top) => t(`mailbox.${top.toLowerCase()}`));
 }
 
+/** Return the sentence about restored mailboxes that have lost their shares; empty without any. @param {string[]} names */
+export function describeLostShares(names) {
+  return names.length ? t("level.unshared", { folders: listSome([...new Set(names)].map(nameMailbox)) }) : "";
+}
+
 /** Return the name of rights, which are letters (RFC 4314) or a word of `sora-admin acl`. @param {string} rights */
 export function nameRights(rights) {
   const levels = { read: /^(read|lrs?)$/, edit: /^(edit|write|lrswipkxte)$/, manage: /^(all|lrswipkxtea)$/ };

@@ -6,7 +6,8 @@ import { listMailboxTree, mailboxName, mayShare } from "../mail/mailboxes.js";
 import { locale, t } from "../texts/texts.js";
 import { formatSize } from "../times.js";
 import { icon } from "../views/icons.js";
-import { changeMailbox, deleteMailbox, editMailbox } from "./mailbox-editing.js";
+import { deleteMailbox } from "./mailbox-deleting.js";
+import { changeMailbox, editMailbox } from "./mailbox-editing.js";
 import { Source } from "./section.js";
 import { shareMailbox } from "./sharing.js";
 

@@ -47,9 +47,8 @@ function importFiles({ target }) {
 
 function mailboxItems(mailbox) {
   const { myRights: rights, role } = mailbox;
-  const loadEditing = () => loadModule("settings/mailbox-editing.js");
-  const edit = (act) => async () => act(await holdKeysFor(loadEditing()));
-  const remove = async () => (await loadEditing()).deleteMailbox(mailbox);
+  const edit = (act) => async () => act(await holdKeysFor(loadModule("settings/mailbox-editing.js")));
+  const remove = async () => (await loadModule("settings/mailbox-deleting.js")).deleteMailbox(mailbox);
   const share = async () => (await holdKeysFor(loadModule("settings/sharing.js"))).shareMailbox(mailbox);
   const chooseFiles = () => document.querySelector("#message-files").click();
   const findDeleted = () => go({ page: "settings", query: "deleted" });

@@ -66,6 +66,12 @@ export default {
   "mailboxes.parent": "Unterhalb von",
   "mailboxes.top": "Keinem anderen Ordner",
   "mailboxes.confirm-delete": "„{name}“ mit allen Nachrichten löschen?",
+  "mailboxes.confirm-delete-tree": "„{name}“, {folders} und {messages} löschen?",
+  "mailboxes.subfolders": { one: "{count} Unterordner", other: "{count} Unterordner" },
+  "mailboxes.tree-of-others":
+    "Nichts wurde gelöscht. „{name}“ gehört zu einem anderen Konto. Löschen Sie zuerst die Unterordner.",
+  "mailboxes.tree-with-role": "Nichts wurde gelöscht. „{name}“ enthält Ordner mit besonderem Zweck: {folders}.",
+  "mailboxes.partly-deleted": "„{name}“ wurde nur zum Teil gelöscht.",
   "mailboxes.deleted": "„{name}“ gelöscht.",
 
   "storage.octets": "{used} von {limit} belegt",
@@ -156,6 +162,18 @@ export default {
   "sharing.remove-below": "Auch diese nicht mehr teilen",
   "sharing.marks-read": "Was {name} hier liest, ist für alle als gelesen markiert.",
   "sharing.about": "Neue Unterordner erhalten dieselben Rechte und folgen späteren Änderungen. Andere Unterordner behalten ihre.",
+  "sharing.own-marks":
+    "Mit „Lesen“ hat man eigene Gelesen-Markierungen, die anfangs denen des Ordners entsprechen. Danach ändert man sie nur selbst, wo auch immer der Eigentümer die Nachrichten ablegt.",
+  "sharing.present": "{name} steht schon in der Liste.",
+  "sharing.closed": "Unterordner ohne diese Freigabe: {folders}.",
+  "sharing.open-below": "Auch diese teilen",
+  "sharing.denied": "Diese Unterordner bleiben geschlossen, weil das Recht dort verweigert ist: {folders}.",
+  "sharing.moved-out": "Aus diesem Ordner verschoben und geteilt, bis diese Freigabe endet: {folders}.",
+  "sharing.move-keeps": "Das Verschieben ändert keine Rechte.",
+  "sharing.with": "{name}: geteilt mit {readers}.",
+  "sharing.with-nobody": "{name}: nicht geteilt.",
+  "sharing.like-parent": "Wie den neuen übergeordneten Ordner teilen",
+  "sharing.like-parent-about": "Das gilt auch für die Unterordner. Dort gesetzte oder verweigerte Rechte bleiben.",
   "level.other": "Andere Rechte",
 
   "action.select-all": "Alle auswählen",

@@ -66,6 +66,12 @@ export default {
   "mailboxes.parent": "Dossier parent",
   "mailboxes.top": "Aucun",
   "mailboxes.confirm-delete": "Supprimer « {name} » et tous ses messages ?",
+  "mailboxes.confirm-delete-tree": "Supprimer « {name} », {folders} et {messages} ?",
+  "mailboxes.subfolders": { one: "{count} sous-dossier", other: "{count} sous-dossiers" },
+  "mailboxes.tree-of-others":
+    "Rien n’a été supprimé. « {name} » appartient à un autre compte : supprimez d’abord ses sous-dossiers.",
+  "mailboxes.tree-with-role": "Rien n’a été supprimé. « {name} » contient des dossiers à usage spécial : {folders}.",
+  "mailboxes.partly-deleted": "« {name} » n’a été supprimé qu’en partie.",
   "mailboxes.deleted": "Dossier « {name} » supprimé.",
 
   "storage.octets": "{used} utilisés sur {limit}",
@@ -150,6 +156,18 @@ export default {
   "sharing.remove-below": "Ne plus les partager non plus",
   "sharing.marks-read": "Ce que {name} lit ici est marqué comme lu pour tous.",
   "sharing.about": "Les nouveaux sous-dossiers reçoivent les mêmes droits et suivent les changements. Les autres gardent les leurs.",
+  "sharing.own-marks":
+    "Avec « Lire », on a ses propres marques de lecture, qui sont d’abord celles du dossier. Ensuite, on est seul à les changer, où que le propriétaire classe le courrier.",
+  "sharing.present": "{name} est déjà dans la liste.",
+  "sharing.closed": "Sous-dossiers sans ce partage : {folders}.",
+  "sharing.open-below": "Les partager aussi",
+  "sharing.denied": "Ces sous-dossiers restent fermés, car le droit y est refusé : {folders}.",
+  "sharing.moved-out": "Déplacés hors de ce dossier, et partagés jusqu’à la fin de ce partage : {folders}.",
+  "sharing.move-keeps": "Le déplacement ne change aucun droit.",
+  "sharing.with": "{name} : partage avec {readers}.",
+  "sharing.with-nobody": "{name} : aucun partage.",
+  "sharing.like-parent": "Partager comme le nouveau dossier parent",
+  "sharing.like-parent-about": "Cela inclut les sous-dossiers. Les droits qui y ont été accordés ou refusés restent.",
   "level.other": "Autres droits",
 
   "action.select-all": "Tout sélectionner",

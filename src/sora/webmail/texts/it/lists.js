@@ -66,6 +66,12 @@ export default {
   "mailboxes.parent": "All’interno di",
   "mailboxes.top": "Nessun’altra cartella",
   "mailboxes.confirm-delete": "Eliminare «{name}» e tutti i messaggi che contiene?",
+  "mailboxes.confirm-delete-tree": "Eliminare «{name}», {folders} e {messages}?",
+  "mailboxes.subfolders": { one: "{count} sottocartella", other: "{count} sottocartelle" },
+  "mailboxes.tree-of-others":
+    "Non è stato eliminato nulla. «{name}» appartiene a un altro account: elimina prima le sue sottocartelle.",
+  "mailboxes.tree-with-role": "Non è stato eliminato nulla. «{name}» contiene cartelle con un uso speciale: {folders}.",
+  "mailboxes.partly-deleted": "«{name}» è stata eliminata solo in parte.",
   "mailboxes.deleted": "Cartella «{name}» eliminata.",
 
   "storage.octets": "{used} di {limit} in uso",
@@ -153,6 +159,18 @@ export default {
   "sharing.remove-below": "Interrompi anche la loro condivisione",
   "sharing.marks-read": "Ciò che {name} legge qui viene segnato come letto per tutti.",
   "sharing.about": "Le nuove sottocartelle ricevono gli stessi diritti e seguono le modifiche. Le altre mantengono i propri.",
+  "sharing.own-marks":
+    "Con «Lettura» hai i tuoi segni di lettura, che all’inizio sono quelli della cartella. Da quel momento li cambi solo tu, ovunque il proprietario archivi la posta.",
+  "sharing.present": "{name} è già nell’elenco.",
+  "sharing.closed": "Sottocartelle senza questa condivisione: {folders}.",
+  "sharing.open-below": "Condividi anche queste",
+  "sharing.denied": "Queste sottocartelle restano chiuse, perché lì il diritto è negato: {folders}.",
+  "sharing.moved-out": "Spostate fuori da questa cartella e condivise finché dura questa condivisione: {folders}.",
+  "sharing.move-keeps": "Lo spostamento non cambia alcun diritto.",
+  "sharing.with": "{name}: condivisione con {readers}.",
+  "sharing.with-nobody": "{name}: nessuna condivisione.",
+  "sharing.like-parent": "Condividi come la nuova cartella superiore",
+  "sharing.like-parent-about": "Vale anche per le sottocartelle. I diritti lì assegnati o negati restano.",
   "level.other": "Altri permessi",
 
   "action.select-all": "Seleziona tutto",
