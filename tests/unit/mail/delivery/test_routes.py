@@ -27,11 +27,14 @@ class RouteCase(ForwardingCase):
     def setUp(self) -> None:
         super().setUp()
         self.numbers = count()
-        minutes = self.successResultOf(self.store.mailboxes.create(self.ids[BOB], NewMailbox("Minutes"))).id
+        self.share_mailbox("Minutes")
+
+    def share_mailbox(self, name: str) -> None:
+        mailbox = self.successResultOf(self.store.mailboxes.create(self.ids[BOB], NewMailbox(name))).id
         for address in self.ids.keys() - {BOB}:
             self.successResultOf(
                 self.store.grants.change_rights(
-                    minutes, address, RightsEdit.REPLACE, parse_rights("lp"), negative=False
+                    mailbox, address, RightsEdit.REPLACE, parse_rights("lp"), negative=False
                 )
             )
 
@@ -87,6 +90,15 @@ class SharedMailboxTests(RouteCase):
         self.set_filter(ANN, f"fileinto :copy {MINUTES}; if {BY_INFO} {{ discard; }}")
         for other in (ANN, TEAM):
             self.assert_each_order_stores([INFO, other], {"a/INBOX": 1, "b/Minutes": 1})
+
+    def test_filing_for_one_list_excuses_neither_another_shared_mailbox_nor_a_redirect(self) -> None:
+        self.share_mailbox("Plans")
+        self.forward(INFO, ANN, is_list=True)
+        self.forward(TEAM, ANN, is_list=True)
+        other = f'fileinto "Other Users/b/Plans"; redirect "{EVE}";'
+        self.set_filter(ANN, f"if {BY_INFO} {{ fileinto {MINUTES}; }} else {{ {other} }}")
+        self.assert_each_order_stores([INFO, TEAM], {"b/Minutes": 1, "b/Plans": 1})
+        self.assertEqual(len(self.list_queued()), 4)
 
     def test_two_lists_file_once_into_a_shared_mailbox_also_if_retries_are_not_recognised(self) -> None:
         self.build(duplicate_window=0)
