@@ -165,7 +165,7 @@ def is_disabled(cells: Mapping[str, str]) -> bool:
             return True
         if field in cells and word not in active:
             raise ValueError(f"its status is {word[:100]!r}, but must be {active[0]} or {suspended[0]}")
-    return any(map(str.isdigit, _get_text(cells, "deleted_at"))) or not read_switch(cells, "access")
+    return any(map(str.isdigit, _get_text(cells, "deleted_at")))
 
 
 def read_switch(cells: Mapping[str, str], field: str, *, default: bool = True) -> bool:
@@ -180,6 +180,8 @@ def _list_switched_off(cells: Mapping[str, str]) -> set[str]:
     return {
         name
         for field, name in PANEL_SWITCHES.items()
+        # Beside its twin, a column only forbids sign-ins without TLS. But iRedMail's Postfix also reads that for SMTP.
+        if name == "smtp" or f"{field}secured" not in cells
         if (read_switch(cells, field, default=False) if field.startswith("disable") else not read_switch(cells, field))
     }
 

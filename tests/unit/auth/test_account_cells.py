@@ -124,8 +124,15 @@ class RestrictionTests(SynchronousTestCase):
             self.assertEqual((row.protocols_off, row.suspended), (tuple(off.split()), False), headings)
 
     def test_account_that_a_panel_has_closed_is_suspended(self) -> None:
-        for cells in ("y;y;n;y", "n;n;y;n"):
-            self.assertTrue(read_row("disableimap;disablepop3;postfix;access", cells).suspended)
+        self.assertTrue(read_row("disableimap;disablepop3;postfix", "y;y;n").suspended)
+
+    def test_old_mailbox_of_ispconfig_stays_open_despite_its_unused_column(self) -> None:
+        self.assertFalse(read_row("disableimap;disablepop3;postfix;access", "n;n;y;n").suspended)
+
+    def test_account_of_iredmail_that_must_use_tls_keeps_its_protocols(self) -> None:
+        headings = "enableimap;enableimapsecured;enablepop3;enablepop3secured;enablesmtp;enablesmtpsecured"
+        for cells, off in (("0;1;0;1;1;1", ()), ("0;1;0;0;0;1", ("pop3", "smtp")), ("1;0;1;1;1;1", ("imap", "http"))):
+            self.assertEqual(read_row(headings, cells).protocols_off, off)
 
     def test_restriction_that_sora_lacks_or_cannot_read_refuses_the_line(self) -> None:
         for headings, cells, reason in (
