@@ -26,6 +26,7 @@ _HEADINGS: Final = {
 """Those of PostfixAdmin, mailcow, ISPConfig, iRedMail and Mailu."""
 _ALIASES_LINE: Final = re.compile(r'("[^"]*"|[^\s:@/]+)\s*:(.*)')
 _VIRTUAL_LINE: Final = re.compile(r"(\S+)(.*)")
+_TABLE_ROW: Final = re.compile(r"[^!/,;]+[,;]")
 _PATTERN: Final = re.compile(r"\A[!/]|[*%]")
 _NO_ADDRESSES: Final = {
     r'(?:\A|[\s,"])\|': "a pipe",
@@ -124,6 +125,10 @@ def _parse_line(number: int, line: str, domain: str | None, *, is_alias: bool) -
     if (parts := (_ALIASES_LINE if is_alias else _VIRTUAL_LINE).match(line)) is None:
         problem = "Postfix ignores a line that begins with a space or, in /etc/aliases, lacks the colon after its name"
         return MapEntry(line=number, name=hide_hashes(line.strip()[:100]), problem=problem)
+    if row := _TABLE_ROW.match(parts[1]):
+        # Its other cells may have a password.
+        problem = "it looks like a row of a table, but the file lacks the headings address and goto"
+        return MapEntry(line=number, name=f"{row[0][:100]}…", problem=problem)
     entry = _parse_entry(number, parts[1], parts[2], domain)
     return entry if is_alias or "@" in parts[1] else attrs.evolve(entry, bare_name=parts[1].lower())
 

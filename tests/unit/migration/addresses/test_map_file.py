@@ -66,6 +66,11 @@ class MapFileTests(SynchronousTestCase):
         ):
             self.assertIn(problem, str(next(iter(read_entries(text, "example.org").values()))), text)
 
+    def test_table_without_the_headings_of_a_map_is_named_so_and_its_cells_are_not_repeated(self) -> None:
+        entries = read_entries(f"email,password\n{ANN},secret\n{BOB};secret\n")
+        self.assertEqual(["lacks the headings" in str(problem) for problem in entries.values()], [True] * 3)
+        self.assertNotIn("secret", str(entries))
+
     def test_file_without_entries_and_aliases_without_a_domain_are_refused(self) -> None:
         for text, reason in (("# nothing\n", "no entries"), ("root: ann\n", "--domain")):
             with self.assertRaisesRegex(ValueError, reason):
