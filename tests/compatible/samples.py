@@ -111,6 +111,8 @@ class SampleValues:
             ("relay *", "ids", [1]),
             ("end_access|accounts end-access", "kind", ["forward"]),
             ("*_removal|remove_messages|messages remove", "sender", [OUTSIDER]),
+            ("undo_run|messages undo", "run", ["run-5f1c09ab37d2"]),
+            ("move_chosen_messages|messages move", "into", ["Archive"]),
             ("remove_messages", "copies", ["1.1"]),
             ("change_blocked_senders|senders *", "blocked|unblocked|names", ["spam.example"]),
             ("*", "email|owner|user|to|recipient|recipients", [ANN]),

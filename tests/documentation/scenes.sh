@@ -390,15 +390,29 @@ imap.logout()"
 }
 
 receive_flood() {
-    submit_from news@shop.example news@shop.example 'Confirm your subscription' bob@example.org
+    sora-admin accounts update --email bob@example.org --add-alias shop@example.org
+    submit_from news@shop.example news@shop.example 'Confirm your subscription' shop@example.org
     submit_from alerts@bank.example alerts@bank.example 'Your transfer' bob@example.org
-    submit_from hello@forum.example hello@forum.example Welcome bob@example.org
+    submit_from hello@forum.example hello@forum.example Welcome shop@example.org
 }
 
-pick_flood() {
-    sora-admin messages remove --recipient bob@example.org --since 1h --json 2> /dev/null | jq -r .id > /run/picked-flood
+fill_trash() {
+    in_mailbox ann@example.org Trash "[imap.append('Trash', None, None, b'From: news@shop.example\r\nSubject: %d\r\n\r\n' % n) for n in range(30)]"
 }
-[ ! -e /run/picked-flood ] || read -r FLOOD < /run/picked-flood
+
+# The guide's undo names the run before it.
+pick_run() {
+    sora-admin audit --action 'messages delete' --limit 1 | grep -o 'run-[0-9a-f]*' > /run/picked-run
+}
+[ ! -e /run/picked-run ] || read -r RUN < /run/picked-run
+
+upload_twice() {
+    in_mailbox ann@example.org INBOX "[imap.append('INBOX', None, '\"01-Jun-2025 08:00:00 +0000\"', b'From: eve@example.net\r\nSubject: %d\r\n\r\n' % (n % 5)) for n in range(10)]"
+}
+
+make_second_sent_folder() {
+    in_mailbox ann@example.org INBOX "imap.create('\"Sent Items\"'); imap.append('\"Sent Items\"', None, None, b'From: ann@example.org\r\n\r\n')"
+}
 
 save_drafts_in_loop() {
     in_mailbox ann@example.org Drafts "[imap.append('Drafts', '(\\\\Deleted)', None, b'Subject: %d\\r\\n\\r\\n' % n + b'Text\\r\\n' * 100_000) for n in range(20)]; imap.expunge()"

@@ -92,6 +92,10 @@ NOT_STEPS = {
         "POST /messages/remove; POST /removals/{id}/undo; PATCH /domains/{domain}/blocked-senders; "
         "PUT /domains/{domain}/forward-ban; DELETE /accounts/{email}/outside-forward"
     ),
+    "only moves and expunges as the steps of users do; test_tidying.py compares it with IMAP on generated conditions": (
+        "messages delete; messages move; messages undo; POST /accounts/{email}/messages/delete; "
+        "POST /accounts/{email}/messages/move; POST /accounts/{email}/runs/{run}/undo"
+    ),
     "logs commands or ends a grace period, which the model lacks; test_client_activity.py runs each on a server": (
         "accounts debug; PUT /accounts/{email}/debug; DELETE /accounts/{email}/debug; "
         "POST /accounts/{email}/messages/purge"

@@ -2,7 +2,7 @@
 
 import { call, takeWarnings } from "./calls.js";
 import { card, item, itemList } from "./controls.js";
-import { askToConfirm, mayChange, when } from "./page.js";
+import { askToConfirm, dialog, mayChange, openDialog, when } from "./page.js";
 import { html, live } from "./webmail/templates.js";
 import { locale, t } from "./webmail/texts/texts.js";
 import { formatSize } from "./webmail/times.js";
@@ -14,8 +14,9 @@ const SHOWN_MAX = 50; // connections, and commands
 /**
  * @typedef {{recent_commands: number, commands: number, refusals: number, bodies: number, received: number, sent: number,
  *   last_refusal: string, client: string, tls: string}} Tally
- * @typedef {{protocol: string, peer: string, session: string, tally: Tally | null}} Connection
- * @typedef {{at: string, protocol: string, session: string, command: string, subject: string, status: string, is_last: boolean}} Command
+ * @typedef {{email: string, protocol: string, peer: string, session: string, tally: Tally | null}} Connection
+ * @typedef {{at: string, protocol: string, session: string, peer: string, client: string, command: string,
+ *   subject: string, status: string, is_last: boolean}} Command
  * @typedef {{until: string | null, commands: Command[], missing_nodes: string[], is_in_other_cell?: boolean}} Debug
  * @typedef {{email: string, select: (kind: string) => {id: string}[], load: () => Promise<void>,
  *   forgetConnections: (protocol: string) => void}} Access
@@ -24,40 +25,50 @@ const SHOWN_MAX = 50; // connections, and commands
 const formatTime = (/** @type {string} */ moment) => new Date(moment).toLocaleTimeString(locale);
 const joinParts = (/** @type {unknown[]} */ ...parts) => parts.filter(Boolean).join(" · ");
 
-/** @param {Connection} connection */
-function connectionRow({ protocol, peer, session, tally }) {
-  const title = joinParts(protocol.toUpperCase(), tally?.client, peer);
+/** @param {Connection} connection @param {string} [account] */
+function connectionRow({ protocol, peer, session: name, tally }, account) {
+  const [title, session] = [joinParts(account, protocol.toUpperCase(), tally?.client, peer), name === "ended" ? t("activity.ended") : name];
   if (!tally) return item(title, session);
   const counts = t("activity.counts", { ...tally, received: formatSize(tally.received), sent: formatSize(tally.sent) });
   return item(title, joinParts(session, tally.tls && `TLS ${tally.tls}`, counts, tally.refusals && t("activity.refused", tally)));
 }
 
 /** @param {Command} one */
-const commandRow = ({ at, protocol, session, command, subject, status, is_last }) =>
-  item(`${command} ${subject}`, joinParts(formatTime(at), protocol.toUpperCase(), session, status, is_last && t("activity.left-out")));
+const commandRow = ({ at, protocol, session, peer, client, command, subject, status, is_last }) =>
+  item(`${command} ${subject}`, joinParts(formatTime(at), protocol.toUpperCase(), client, peer, session, status, is_last && t("activity.left-out")));
+
+/** Show the clients of all accounts whose commands have taken the most time in the last minute. */
+export async function openBusiest() {
+  const { connections, complete } = await call("connections", { busiest: true, limit: SHOWN_MAX });
+  const rows = connections.map((/** @type {Connection} */ one) => connectionRow(one, one.email));
+  const content = html`<div id="busiest">${itemList(rows, t("access.none"))}</div>
+    ${when(!complete, () => html`<p class="about">${t("entry.incomplete")}</p>`)}`;
+  openDialog(() => dialog(t("activity.busiest"), content, { kind: "guide" }));
+}
 
 export class ClientActivity {
   /** Null: not looked for. @type {Connection[] | null} */
   connections = null;
   isComplete = true;
+  showsOnlyRefused = false;
   /** @type {Debug} */
   debug = { until: null, commands: [], missing_nodes: [] };
 
   /**
    * `act` makes the listener of a button from what it does.
-   * @param {Access} access @param {(work: () => unknown) => (event: Event) => unknown} act @param {() => unknown} onFlood
+   * @param {Access} access @param {(work: () => unknown) => (event: Event) => unknown} act @param {() => unknown} onTidy
    */
-  constructor(access, act, onFlood) {
+  constructor(access, act, onTidy) {
     this.access = access;
     this.ids = [access.email];
     this.act = act;
-    this.onFlood = onFlood;
+    this.onTidy = onTidy;
   }
 
   async load() {
     const [listing, debug] = await Promise.all([
       call("connections", { email: this.access.email, busiest: true, limit: SHOWN_MAX }),
-      call("debug", {}, { ids: this.ids }),
+      call("debug", { refused: this.showsOnlyRefused || null }, { ids: this.ids }),
     ]);
     const isComplete = listing.complete && !debug.missing_nodes.length && !debug.is_in_other_cell;
     Object.assign(this, { connections: listing.connections, isComplete, debug });
@@ -98,11 +109,17 @@ export class ClientActivity {
   /** @param {Connection[]} connections */
   details(connections) {
     const { until, commands } = this.debug;
-    return html`<div id="tallies">${itemList(connections.map(connectionRow), t("access.none"))}</div>
+    const filter = () => {
+      this.showsOnlyRefused = !this.showsOnlyRefused;
+      return this.load();
+    };
+    return html`<div id="tallies">${itemList(connections.map((one) => connectionRow(one)), t("access.none"))}</div>
       ${when(!this.isComplete, () => html`<p class="about">${t("entry.incomplete")}</p>`)}
       <h3 class="part">${t("activity.commands")}</h3>
       <p class="about">${until ? t("activity.logged-until", { time: new Date(until).toLocaleString(locale) }) : t("activity.log-about")}</p>
       ${when(mayChange(), () => this.button("switch-debug", t(until ? "activity.log-end" : "activity.log"), () => this.switchDebug()))}
+      <label class="choice"><input type="checkbox" id="only-refused" .checked=${live(this.showsOnlyRefused)}
+        @change=${this.act(filter)}><span>${t("activity.only-refused")}</span></label>
       <div id="commands">${itemList(commands.slice(-SHOWN_MAX).reverse().map(commandRow))}</div>`;
   }
 
@@ -113,7 +130,7 @@ export class ClientActivity {
     return card(
       t("activity.title"),
       html`<div class="buttons">${this.button("show-activity", t(connections ? "activity.reload" : "activity.show"), () => this.load())}
-        ${when(mayChange(), () => this.button("clean-flood", t("activity.flood"), this.onFlood))}</div>
+        ${when(mayChange(), () => this.button("tidy-folder", t("tidy.title"), this.onTidy))}</div>
       ${connections && this.details(connections)}
       ${when(hasChoices, () => html`<h3 class="part">${t("activity.protocols")}</h3>${this.protocolChoices()}`)}`,
       "activity",

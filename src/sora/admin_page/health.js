@@ -2,6 +2,7 @@
 
 import { call, Refusal } from "./calls.js";
 import { Chart } from "./charts.js";
+import { openBusiest } from "./client-activity.js";
 import { describeWaiting, isScheduled, rowButton, select, table } from "./controls.js";
 import { askToConfirm, changed, doing, mayChange, when } from "./page.js";
 import { html } from "./webmail/templates.js";
@@ -98,7 +99,8 @@ const connections = new HealthPart(
     const each = Object.entries(answer.connections_by_protocol).filter(([, number]) => number);
     const detail = each.map(([protocol, number]) => `${protocol.toUpperCase()}: ${count(number)}`).join(", ");
     return html`<p id="connections-message" class="about">${t("health.connections",
-      { count: answer.total_connections })}${detail && ` (${detail})`}</p>`;
+      { count: answer.total_connections })}${detail && ` (${detail})`}</p>
+      <button type="button" id="show-busiest" class="outlined" @click=${doing(openBusiest)}>${t("activity.busiest")}</button>`;
   },
 );
 

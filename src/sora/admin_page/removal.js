@@ -1,15 +1,12 @@
-// Removes a message from all accounts or a flood from one, and undoes such removals.
+// Removes a message from all accounts, and undoes such removals.
 
 import { awaitReload, call, getDomain, takeWarnings } from "./calls.js";
-import { field, item, itemList, rowButton, select } from "./controls.js";
-import { askToConfirm, changed, closeDialog, completeTarget, dialog, DialogNews, doing, mayChange, openDialog, sentence, when } from "./page.js";
+import { field, item, itemList, rowButton } from "./controls.js";
+import { askToConfirm, changed, completeTarget, dialog, DialogNews, doing, mayChange, openDialog, sentence, when } from "./page.js";
 import { nameMailbox } from "./webmail/settings/access-entries.js";
 import { html, live } from "./webmail/templates.js";
-import { locale, t } from "./webmail/texts/texts.js";
+import { t } from "./webmail/texts/texts.js";
 import { mediumDate } from "./webmail/times.js";
-
-const FLOOD_HOURS = [1, 3, 6, 12, 24, 72];
-const HOUR = 3_600_000;
 
 /**
  * @typedef {{id: string, email: string, mailbox: string, is_read: boolean, is_answered: boolean, is_deleted: boolean}} Copy
@@ -17,7 +14,7 @@ const HOUR = 3_600_000;
  * @typedef {{email: string, author: string, to: string[]}} PassedMessage
  * @typedef {{copies: number, accounts: number, read: number, answered: number}} Totals
  * @typedef {{groups: Group[], passed_on: PassedMessage[], waiting: PassedMessage[], totals: Totals, traced_since: string | null}} Preview
- * @typedef {{sender?: string, message_id?: string, recipient?: string, since: string}} Conditions
+ * @typedef {{sender?: string, message_id?: string, since: string}} Conditions
  * @typedef {{id: string, at: string, by: string, copies: number, subject: string}} Removal
  */
 
@@ -40,16 +37,14 @@ function passedList(title, messages) {
 }
 
 /** @param {Conditions} sought */
-function conditionList({ sender, message_id, recipient, since }) {
+function conditionList({ sender, message_id, since }) {
   const named = [[t("trace.sender"), sender], ["Message-ID", message_id], [t("removal.since"), since && mediumDate(since)]];
-  return html`<div id="removal-conditions"><p>${recipient ? t("removal.flood-of", { email: recipient }) : t("removal.sought")}</p>
+  return html`<div id="removal-conditions"><p>${t("removal.sought")}</p>
     <dl class="plan">${named.map(([name, value]) => when(value, () => html`<div><dt>${name}</dt><dd>${value}</dd></div>`))}</dl></div>`;
 }
 
 class RemovalDialog {
   news = new DialogNews();
-  onClose = closeDialog;
-  form = { into: "" };
   /** @type {Set<Group>} */
   picked = new Set();
   /** The groups whose copies are listed. There may be thousands. @type {Set<Group>} */
@@ -70,16 +65,12 @@ class RemovalDialog {
 
   remove = doing(async () => {
     const copies = [...this.picked].flatMap((group) => group.copies.map((copy) => copy.id));
-    const into = this.form.into.trim() || undefined;
-    const isConfirmed = into
-      ? askToConfirm(t("removal.move-ask", { number: copies.length, folder: into }), t("removal.move"))
-      : askToConfirm(t("removal.ask", { number: copies.length }), t("remove"), t("removal.about"));
-    if (!(await isConfirmed)) return "";
-    const done = await call("removeMessages", this.sought, { body: { copies, into } });
+    if (!(await askToConfirm(t("removal.ask", { number: copies.length }), t("remove"), t("removal.about")))) return "";
+    const done = await call("removeMessages", this.sought, { body: { copies } });
     this.picked.clear();
     await awaitReload(Promise.all([this.reload(), this.onChanged()]));
     const missed = done.missed ? t("removal.missed", { number: done.missed }) : "";
-    return [t(into ? "removal.moved" : "removal.done", { number: done.copies }), missed, ...takeWarnings()].filter(Boolean).join(" ");
+    return [t("removal.done", { number: done.copies }), missed, ...takeWarnings()].filter(Boolean).join(" ");
   }, this.tell);
 
   async reload() {
@@ -123,17 +114,16 @@ class RemovalDialog {
   view = () => {
     const { groups, passed_on, waiting, traced_since } = this.preview;
     return dialog(
-      t(this.sought.recipient ? "activity.flood" : "removal.title"),
+      t("removal.title"),
       html`${conditionList(this.sought)}<p>${t(groups.length ? "removal.pick" : "nothing-found")}</p>
         ${this.allCard()}
         <ul id="copy-groups" class="lines">${groups.map((group) => this.groupCard(group))}</ul>
         ${passedList(t("removal.left"), passed_on)}${passedList(t("removal.waiting"), waiting)}
         ${traced_since && html`<p class="about">${t("removal.reach", { date: mediumDate(traced_since) })}</p>`}
         ${this.news.view("removal-news")}
-        ${when(mayChange(), () => html`${field(t("removal.into"), this.form, "into", { id: "removal-into" })}
-          <div class="buttons"><button type="button" id="remove-copies" class="primary"
-          ?disabled=${!this.picked.size} @click=${this.remove}>${t(this.form.into.trim() ? "removal.move" : "removal.do")}</button></div>`)}`,
-      { kind: "guide", onClose: this.onClose },
+        ${when(mayChange(), () => html`<div class="buttons"><button type="button" id="remove-copies" class="primary"
+          ?disabled=${!this.picked.size} @click=${this.remove}>${t("removal.do")}</button></div>`)}`,
+      { kind: "guide" },
     );
   };
 }
@@ -146,22 +136,6 @@ class RemovalDialog {
 export async function openRemoval({ sender, message_id, since }, onChanged) {
   const sought = { sender, message_id, since };
   openDialog(new RemovalDialog(sought, await call("messageCopies", sought), onChanged).view);
-}
-
-/**
- * Ask for a period, and show what one account has got in it.
- * @param {string} recipient @param {() => Promise<unknown>} onChanged @param {() => void} onClose
- */
-export async function openFlood(recipient, onChanged, onClose) {
-  const form = { hours: "1" };
-  const nameHours = new Intl.NumberFormat(locale, { style: "unit", unit: "hour", unitDisplay: "long" });
-  const periods = FLOOD_HOURS.map((hours) => [String(hours), nameHours.format(hours)]);
-  const choice = html`${select(t("removal.period"), form, "hours", periods, "flood-hours")}`;
-  if (!(await askToConfirm(t("activity.flood"), t("removal.look"), choice))) return;
-  const sought = { recipient, since: new Date(Date.now() - Number(form.hours) * HOUR).toISOString() };
-  const flood = new RemovalDialog(sought, await call("messageCopies", sought), onChanged);
-  flood.onClose = onClose;
-  openDialog(flood.view);
 }
 
 /** Show the removals that can be undone. @param {() => Promise<unknown>} onChanged */

@@ -202,6 +202,8 @@ class ArrivalCriterion:
 
     moment: datetime
     later: bool
+    kind: SearchDateKind = SearchDateKind.INTERNAL
+    """`SAVED`: it arrived in its mailbox then."""
 
 
 class ObjectIdKind(Enum):

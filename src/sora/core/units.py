@@ -34,7 +34,7 @@ def parse_duration(text: str) -> float:
 
 
 def parse_retention(text: str) -> float:
-    """Do as `parse_duration`, but refuse `6M`: backups that are meant to stay for months would go after minutes."""
+    """Do as `parse_duration`, but refuse `6M`: what is meant to stay for months would go after minutes."""
     if text.strip().endswith("M"):
         raise ValueError(f"{text!r} would be minutes: write months as days, such as 180d")
     return parse_duration(text)

@@ -48,7 +48,7 @@ class CloseReason(Enum):
     ERRORS = "too many errors"
     STOPPING = "the server is stopping, please reconnect"
     MOVED = "your mail is on another server now, please reconnect"
-    ENDED = "the administrator has ended your connections"
+    ENDED = "your password or access has changed, or an administrator has ended your connections"
     EXPIRED = "your sign-in has expired, please sign in again"
     BROKEN = "an internal error; it has been logged"
 

@@ -56,7 +56,15 @@ class CommandLog:
         """Chosen with the first line, because workers are forked from one process."""
 
     def write_line(
-        self, client: TalliedClient, tally: ClientTally, command: str, subject: str, status: str, seconds: float
+        self,
+        client: TalliedClient,
+        tally: ClientTally,
+        command: str,
+        subject: str,
+        status: str,
+        seconds: float,
+        *,
+        is_refused: bool,
     ) -> None:
         """Log a command of a client whose tally has a `debug_until`, unless that has passed or a limit is reached."""
         now = time.time()
@@ -88,6 +96,8 @@ class CommandLog:
             status=status,
             seconds=round(seconds, 6),
             is_last=is_last,
+            client=tally.client,
+            is_refused=is_refused,
         )
         self._lines.append((client.permanent_id, line))
         Context().run(self._write_to_log, client, line)
@@ -103,10 +113,11 @@ class CommandLog:
             remark="; further ones are left out for up to a minute" * line["is_last"],
         )
 
-    def list_lines(self, account: str, after: Mapping[str, int]) -> CommandLines:
+    def list_lines(self, account: str, after: Mapping[str, int], *, only_refused: bool = False) -> CommandLines:
         """Return the latest lines of an account; `after` has the last known number of each process."""
         known, since = after.get(self._name, 0), time.time() - DEBUG_TIME_MAX
         lines = [line for id, line in self._lines if id == account and line["number"] > known and line["at"] > since]
+        lines = [line for line in lines if line["is_refused"] or not only_refused]
         return {"process": self._name, "lines": lines[-ACCOUNT_LINES_MAX:]}
 
 

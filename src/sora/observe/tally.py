@@ -20,6 +20,7 @@ CLIENT_NAME_MAX: Final = 120
 HTTP_IDLE_MAX: Final = 300.0
 """Seconds without a request after which the tally of an HTTP client ends."""
 HTTP_TALLIES_MAX: Final = 20_000
+ENDED_TALLIES_MAX: Final = 10_000
 _MINUTE: Final = 60.0
 _MARK_INTERVAL: Final = 10.0
 """Seconds to which the last minute is exact."""
@@ -53,7 +54,7 @@ class ClientTally:
 
     __slots__ = (
         *("_marks", "_next_mark_at", "bodies", "client", "commands", "debug_until", "is_relayed", "last_refusal"),
-        *("received", "refusals", "seconds", "sent", "tls"),
+        *("_is_signing_in", "received", "refusals", "seconds", "sent", "tls"),
     )
 
     def __init__(self, client: str = "") -> None:
@@ -68,14 +69,30 @@ class ClientTally:
         self._marks: tuple[tuple[float, int, float], ...] = ()
         """The latest moments at which the commands and their seconds were noted, with these sums."""
         self._next_mark_at = 0.0
+        self._is_signing_in = False
+
+    def start_timing(self) -> None:
+        """Count time from the end of the running command on. A password check would outrank a client that loops."""
+        self.seconds, self._marks, self._next_mark_at, self._is_signing_in = 0.0, (), 0.0, True
 
     def count_command(self, seconds: float, now: float) -> None:
         """Count a command that has ended at `now` (`perf_counter`)."""
         if now >= self._next_mark_at:
             self._marks = (*self._marks[1 - _MARKS_MAX :], (now, self.commands, self.seconds))
             self._next_mark_at = now + _MARK_INTERVAL
+            if self._is_signing_in:
+                seconds, self._is_signing_in = 0.0, False
         self.commands += 1
         self.seconds += seconds
+
+    def add_ended(self, ended: ClientTally, now: float) -> None:
+        """Add the tally of a connection that ends at `now`, as if its last minute's commands had all ended then."""
+        recent_seconds, recent_commands = ended.sum_last_minute(now)
+        self.count_command(recent_seconds, now)
+        self.commands += recent_commands - 1
+        for name in ("refusals", "bodies", "received", "sent"):
+            setattr(self, name, getattr(self, name) + getattr(ended, name))
+        self.client, self.tls, self.last_refusal = ended.client, ended.tls, ended.last_refusal or self.last_refusal
 
     def count_refusal(self, command: str, status: str) -> None:
         """Record that a command was refused; `status` includes the response code."""
@@ -147,6 +164,37 @@ class ClientTally:
             tls=self.tls or "none",
             client=self.client,
         )
+
+
+class EndedTallies:
+    """The sums of the connections that have ended in the last minute, for each account, protocol and peer."""
+
+    def __init__(self) -> None:
+        self._entries = OrderedDict[tuple[str, str, str], tuple[ClientTally, float]]()
+        """Each sum with the end of its last connection, the earliest one first."""
+
+    def add_connection(self, client: TalliedClient, tally: ClientTally) -> None:
+        """Add a connection whose sign-in ends now."""
+        now, key = perf_counter(), (client.address, client.protocol, client.peer)
+        self._drop_old(now)
+        if tally.is_relayed or not tally.sum_last_minute(now)[1]:
+            return
+        total, _ = self._entries.pop(key, (ClientTally(), now))
+        total.add_ended(tally, now)
+        self._entries[key] = total, now
+
+    def list_sums(self) -> list[tuple[str, str, str, ClientTally]]:
+        """Return the address, the protocol, the peer and the tally of each sum."""
+        self._drop_old(perf_counter())
+        return [(*key, tally) for key, (tally, _) in self._entries.items()]
+
+    def _drop_old(self, now: float) -> None:
+        entries = self._entries
+        while entries and (len(entries) >= ENDED_TALLIES_MAX or next(iter(entries.values()))[1] <= now - _MINUTE):
+            entries.popitem(last=False)
+
+
+ENDED_TALLIES: Final = EndedTallies()
 
 
 class RequestTallies:

@@ -238,7 +238,15 @@ class SignedInCaller(AnonymousCaller):
         if failure is not None:
             tally.count_refusal(command, status)
         if tally.debug_until:
-            COMMAND_LOG.write_line(self._tallied_client, tally, command, describe(), status, now - started_at)
+            COMMAND_LOG.write_line(
+                self._tallied_client,
+                tally,
+                command,
+                describe(),
+                status,
+                now - started_at,
+                is_refused=failure is not None,
+            )
 
     def record_change(self, action: str, detail: str = "") -> None:
         """Put a change of the account's access into the audit log. `detail` has names and addresses only."""

@@ -345,18 +345,15 @@ class ClientActivityTests(OperatedCase):
         self.assertIn("all except http, managesieve, pop3", self.run_command(f"accounts show --email {BOB}"))
 
     @in_thread
-    def test_flood_is_moved_then_removed_and_purged(self) -> None:
-        for number in range(3):
+    def test_flood_is_moved_then_deleted_and_purged(self) -> None:
+        for number in range(2):
             self.back.deliver(BOB, f"Welcome {number}")
+        self.back.deliver(BOB, "Your transfer")
         self.back.deliver(ANN, "Welcome 0")
-        remove = f"messages remove --recipient {BOB} --since 1h"
-        self.run_command(f"messages remove --recipient {BOB}", expect=2)
-        self.back.wait_for(lambda: "3 copies in 3 groups" in self.run_command(remove, expect=None), "the trace")
-        preview = self.run_command(remove)
-        [spared] = re.findall(r"(?m)^(\S+) .*Welcome 1$", preview)
-        remove += " --yes --group " + re.findall(r"--group (all-[^ ,]+)", preview)[0]
-        self.assertIn("moved 2 copies", self.run_command(f"{remove} --except {spared} --into Flood"))
-        self.assertIn("removed 2 copies", self.run_command(f"{remove} --except {spared}"))
+        self.assertIn("messages move", self.run_command(f"messages remove --recipient {BOB} --since 1h", expect=2))
+        moving = f"messages move {BOB} --mailbox INBOX --since 1h --subject Welcome --into Flood --yes"
+        self.assertIn("moved 2 messages", self.run_command(moving))
+        self.assertIn("deleted 2 messages", self.run_command(f"messages delete {BOB} --mailbox Flood --yes"))
         size = self.read_json(f"accounts show --email {BOB}")[0]["deleted_size"]
         self.assertEqual([one["details"]["deleted_size"] for one in self.read_json("accounts list")], [0, size])
         self.assertRegex(self.run_command(f"messages purge {BOB}"), rf"Flood +2 messages +{size} bytes")

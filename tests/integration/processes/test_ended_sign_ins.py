@@ -19,7 +19,7 @@ from tests.integration.serving import (
 )
 from tests.support.long import long_test
 
-ENDED = b"* BYE the administrator has ended"
+ENDED = b"* BYE your password or access has changed"
 
 
 class MissedEndingTests(ServiceTests):

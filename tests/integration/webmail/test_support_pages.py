@@ -3,7 +3,6 @@
 from tests.integration.serving import ANNA
 from tests.integration.webmail.admin_page_user import AdminPageTests, AdminPageUser
 from tests.support.long import long_test
-from tests.support.waiting import wait_until
 
 BEA = "bea@example.org"
 
@@ -40,7 +39,7 @@ class SupportPageTests(AdminPageTests):
 
         await self.visit(use)
 
-    async def test_flood_is_moved_then_removed_and_purged(self) -> None:
+    async def test_flood_is_moved_then_deleted_and_purged(self) -> None:
         def use(user: AdminPageUser) -> None:
             self.open_account(user)
             for number in range(2):
@@ -48,15 +47,31 @@ class SupportPageTests(AdminPageTests):
                 user.manage(
                     "POST", "/mail/deliver", {"recipients": [BEA], "from": "shop@example.net", "message": message}
                 )
-            sought = f"/messages/copies?recipient={BEA}&since=2020-01-01T00:00:00Z"
-            wait_until(lambda: user.manage("GET", sought)["totals"]["copies"] == 2, "the trace")
-            user.click("Clean up a flood of mail", "Show the messages")
-            for folder, news in (("Flood", "Copies moved: 2."), ("", "Copies removed: 2.")):
-                user.tick("#all-groups:not(:checked)")
-                user.fill(**{"removal-into": folder})
-                user.tick("#remove-copies:enabled")
-                user.tick("#agree")
-                user.see(news, "#removal-news")
+            user.click("Tidy a folder")
+            user.fill(**{"tidy-into": " "})
+            user.tick("#tidy-look")
+            user.tick("#tidy-start:enabled")
+            user.see("into", "#tidy-news")
+            user.fill(**{"tidy-into": "Flood", "tidy-subject": "welcome"})
+            for news in ("Messages moved: 2", "Messages brought back: 2.", "Messages moved: 2"):
+                if "moved" in news:
+                    user.tick("#tidy-look")
+                    user.see("shop@example.net (2)", "#tidy-preview")
+                user.tick("#tidy-start:enabled" if "moved" in news else "#tidy-undo")
+                user.see(news, "#tidy-news")
+            self.assertTrue(
+                user.browser.run("((it) => it.scrollHeight <= it.clientHeight)(document.querySelector('dialog'))")
+            )
+            user.click("Close", "Tidy a folder")
+            user.choose("#tidy-mailbox", "Flood")
+            user.choose("#tidy-action", "delete")
+            user.tick("#tidy-look")
+            user.see("2 messages", "#tidy-preview")
+            user.fill(**{"tidy-from": "shop"})
+            user.browser.wait("document.querySelector('#tidy-start').disabled")
+            user.tick("#tidy-look")
+            user.tick("#tidy-start:enabled")
+            user.see("Messages deleted: 2", "#tidy-news")
             user.click("Close", "Show deleted mail", "Purge: Flood")
             user.tick("#agree")
             user.see("The space is free at about", "#account-message")

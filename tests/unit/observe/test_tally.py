@@ -9,7 +9,7 @@ from twisted.trial import unittest
 from sora.observe import command_log
 from sora.observe import tally as tallying
 from sora.observe.command_log import ACCOUNT_LINES_MAX, PROCESS_LINES_MAX, REPEATS_MAX, CommandLog, format_subject
-from sora.observe.tally import HTTP_IDLE_MAX, ClientTally, RequestTallies, TalliedClient
+from sora.observe.tally import HTTP_IDLE_MAX, ClientTally, EndedTallies, RequestTallies, TalliedClient
 
 
 def make_client(session: str = "s", account: str = "ann") -> TalliedClient:
@@ -23,6 +23,30 @@ class TallyTests(unittest.SynchronousTestCase):
             tally.count_command(0.5, second)
         self.assertEqual((tally.commands, tally.seconds), (600, 300))
         self.assertEqual([tally.sum_last_minute(now) for now in (1_599, 1_630, 1_660)], [(30, 60), (10, 20), (0, 0)])
+
+    def test_time_up_to_the_end_of_the_sign_in_is_not_counted(self) -> None:
+        tally = ClientTally()
+        tally.count_command(2.0, 1_000)
+        tally.start_timing()
+        for seconds in (1.5, 0.25):
+            tally.count_command(seconds, 1_001)
+        self.assertEqual((tally.commands, tally.seconds, tally.sum_last_minute(1_002)), (3, 0.25, (0.25, 2)))
+
+    def test_ended_connections_add_up_for_a_minute_within_a_limit(self) -> None:
+        self.patch(tallying, "ENDED_TALLIES_MAX", 3)
+        ended, clock = EndedTallies(), Clock()
+        self.patch(tallying, "perf_counter", clock.seconds)
+        for account in ("gone", "ann", "bob", "ann"):
+            tally = ClientTally("mbsync")
+            tally.count_command(0.5, clock.seconds())
+            tally.bodies = 7
+            ended.add_connection(make_client(str(clock.seconds()), account), tally)
+            clock.advance(1)
+        sums = [(address, one.read_figures()) for address, _, _, one in ended.list_sums()]
+        listed = [(address, one.recent_seconds, one.recent_commands, one.bodies, one.client) for address, one in sums]
+        self.assertEqual(listed, [("bob", 0.5, 1, 7, "mbsync"), ("ann", 1.0, 2, 14, "mbsync")])
+        clock.advance(60)
+        self.assertEqual(ended.list_sums(), [])
 
     def test_http_client_keeps_its_tally_until_a_pause_or_until_there_are_too_many(self) -> None:
         self.patch(tallying, "HTTP_TALLIES_MAX", 2)
@@ -48,7 +72,9 @@ class CommandLogTests(unittest.SynchronousTestCase):
         self.tally.debug_until = self.now + 3_600
 
     def write(self, command: str, session: str = "s", account: str = "ann") -> None:
-        self.log.write_line(make_client(session, account), self.tally, command, "", "OK", 0.0)
+        self.log.write_line(
+            make_client(session, account), self.tally, command, "", "OK", 0.0, is_refused=command == "SELECT"
+        )
 
     def read(self, account: str = "ann") -> list[str]:
         return [line["command"] for line in self.log.list_lines(account, {})["lines"]]
@@ -72,6 +98,13 @@ class CommandLogTests(unittest.SynchronousTestCase):
         for account in "abcde":
             marks = [line["is_last"] for line in self.log.list_lines(account, {})["lines"]]
             self.assertEqual((marks.count(True), marks[-1]), (1, True))
+
+    def test_lines_name_their_client_and_can_be_limited_to_refusals(self) -> None:
+        self.tally.client = "Outlook 16"
+        for command in ("NOOP", "SELECT", "NOOP"):
+            self.write(command)
+        lines = self.log.list_lines("ann", {}, only_refused=True)["lines"]
+        self.assertEqual([(line["command"], line["client"]) for line in lines], [("SELECT", "Outlook 16")])
 
     def test_log_ends_by_itself_and_its_lines_are_forgotten_after_a_day(self) -> None:
         self.write("NOOP")

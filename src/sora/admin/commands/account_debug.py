@@ -29,7 +29,8 @@ def _parse_seconds(text: str) -> int:
 def _format_command(one: ClientCommand) -> str:
     words = filter(None, (f"{one.at:%H:%M:%S}", one.protocol, one.session, one.peer, one.command, one.subject))
     remark = "; further ones are left out for up to a minute" * one.is_last
-    return make_visible(f"{' '.join(words)}: {one.status} in {one.seconds:.3f} s{remark}")
+    client = f", client {one.client!r}" if one.client else ""
+    return make_visible(f"{' '.join(words)}: {one.status} in {one.seconds:.3f} s{client}{remark}")
 
 
 def _print_state(state: DebugState) -> None:
@@ -53,9 +54,12 @@ def _print_state(state: DebugState) -> None:
 )
 @click.option("--off", is_flag=True, help="End the logging now.")
 @click.option("--follow", is_flag=True, help="Print the commands as they come.", cls=UnrecordedOption)
+@click.option("--refused", is_flag=True, help="Print only the refused commands.", cls=UnrecordedOption)
 @json_option
 @pass_invocation
-def debug(invocation: Invocation, *, account: str, seconds: int | None, off: bool, follow: bool, as_json: bool) -> None:
+def debug(
+    invocation: Invocation, /, *, account: str, seconds: int | None, off: bool, follow: bool, **how: bool
+) -> None:
     """Log what the clients of an account do, also on open connections.
 
     Passwords, mail, scripts and search words never appear. Without an option, it prints the latest commands. With
@@ -71,15 +75,15 @@ def debug(invocation: Invocation, *, account: str, seconds: int | None, off: boo
             )
         if follow or not (off or seconds):
             with suppress(KeyboardInterrupt):
-                await _print_commands(api, account, follow=follow, as_json=as_json)
+                await _print_commands(api, account, follow=follow, **how)
 
     invocation.run_with_api(work)
 
 
-async def _print_commands(api: OperationCaller, account: str, *, follow: bool, as_json: bool) -> None:
+async def _print_commands(api: OperationCaller, account: str, *, follow: bool, refused: bool, as_json: bool) -> None:
     after, named = "", set[str]()
     while True:
-        answer = await api(get_debug, email=account, after=after)
+        answer = await api(get_debug, email=account, after=after, refused=refused or None)
         print_lines(answer.commands, _format_command, as_json=as_json)
         if silent := sorted(set(answer.missing_nodes) - named):
             print_note(f"commands may be missing, because these do not answer: {', '.join(silent)}")

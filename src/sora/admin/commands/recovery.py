@@ -236,7 +236,8 @@ def purge(invocation: Invocation, *, account: str, mailbox: str | None, yes: boo
                 f"{account} has no deleted mail from a mailbox {name}: leave out --mailbox to list them"
             )
         what = f"{format_count(shown.messages, 'deleted message')} ({format_octets(shown.size)})"
-        confirm(f"Purge {what} from {name} of {account}? Only a backup can bring them back.", yes=yes)
+        removed = f" Removals have taken {shown.removed} of them, which ends their undoing." if shown.removed else ""
+        confirm(f"Purge {what} from {name} of {account}?{removed} Only a backup can bring them back.", yes=yes)
         return await api(purge_messages, email=account, mailbox=name, until=shown.last_deleted_at)
 
     done = invocation.run_with_api(work)

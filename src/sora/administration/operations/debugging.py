@@ -14,7 +14,7 @@ from sora.core.limits import DEBUG_TIME_MAX
 from sora.core.process_requests import COMMAND_LINES, CommandLineFilter, LoggedCommand
 from sora.mail.address_directory import reload_account
 from sora.rest.operation import OperationList, body, query
-from sora.rest.value_kinds import integer, text
+from sora.rest.value_kinds import BOOLEAN, integer, text
 
 OPERATIONS = OperationList()
 
@@ -69,6 +69,8 @@ class ClientCommand:
     seconds: float
     is_last: bool
     """Whether a limit is reached, so that further commands are left out for up to a minute."""
+    client: str
+    """The name that the client had given by then."""
 
 
 @attrs.frozen
@@ -86,6 +88,7 @@ class ClientCommands(DebugState):
 @attrs.frozen
 class ListCommands(OneAccount):
     after: str = query(text(0, 20_000), "The next_after of an earlier answer, for only the commands since.", "")
+    refused: bool = query(BOOLEAN, "Only the commands that were refused.", False)
 
 
 def _make_command(line: LoggedCommand) -> ClientCommand:
@@ -94,6 +97,7 @@ def _make_command(line: LoggedCommand) -> ClientCommand:
         *(line["protocol"], line["session"], line["peer"], line["command"], line["subject"], line["status"]),
         seconds=line["seconds"],
         is_last=line["is_last"],
+        client=line.get("client", ""),
     )
 
 
@@ -103,7 +107,7 @@ async def get_debug(caller: AdministrationCaller, command: ListCommands) -> Clie
     row = await caller.find_account(command.email, personal=True)
     after = {process: int(number) for process, number in _POSITION.findall(command.after)}
     try:
-        sought = CommandLineFilter(account=row.permanent_id, after=dict(after))
+        sought = CommandLineFilter(account=row.permanent_id, after=dict(after), refused=command.refused)
         answers, missing = await ask_all_workers(caller, COMMAND_LINES, sought)
     except Temporary:
         answers, missing = [], [caller.services.hostname]

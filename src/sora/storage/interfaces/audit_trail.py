@@ -140,8 +140,11 @@ class AuditTrail(AuditEventWriter, Protocol):
     def begin_event(self, event: AuditEvent) -> Deferred[int]:
         """Write the event of a command now, and return its id. An alias in `email` is added to its detail."""
 
-    def add_operations(self, id: int, event: AuditEvent) -> Deferred[None]:
-        """Give the operations and the organisation of an event to the command that `begin_event` has recorded."""
+    def add_operations(self, id: int, event: AuditEvent, outcome: str = "") -> Deferred[None]:
+        """Give the operations and the organisation of an event to the command that `begin_event` has recorded.
+
+        `outcome` has words for the end of its detail.
+        """
 
     def end_event(self, id: int, status: int) -> Deferred[None]:
         """Set the outcome of an event that `begin_event` has written. An outcome is never replaced."""

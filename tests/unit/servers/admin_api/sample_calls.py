@@ -10,6 +10,8 @@ VALUES: dict[str, Any] = {
     "domain": "one.example",
     "address": "192.0.2.7",
     "mailbox": "INBOX",
+    "into": "Archive",
+    "run": "run-5f1c09ab37d2",
     "identifier": "own@two.example",
     "rights": "lrs",
     "name": "main",

@@ -45,6 +45,19 @@ class RemovalTests(RemovalCase):
         self.assertEqual(self.preview()["groups"][0]["without_copy"], [])
         self.assertEqual([one["email"] for one in self.preview()["groups"][0]["removed"]], [ANN, BOB])
 
+    def test_copy_that_is_made_while_the_removal_runs_goes_too(self) -> None:
+        self.deliver(ANN, BOB)
+        removals, inbox, archive = self.store.removals, self.find_box(ANN), self.find_box(ANN, "Archive")
+        remove = removals.remove_copies
+
+        def copy_first(*arguments: Any, **options: Any) -> Any:
+            self.successResultOf(self.store.messages.copy(inbox.id, [1], archive.id))
+            return remove(*arguments, **options)
+
+        self.patch(removals, "remove_copies", copy_first)
+        done = self.remove(self.preview()["groups"][0]["copies"])
+        self.assertEqual((done["copies"], done["missed"], self.count(ANN, BOB)), (3, 0, [0, 0]))
+
     def test_teams_leavers_suspended_accounts_and_moved_copies_are_reached(self) -> None:
         self.ids[TEAM] = self.call_ok("POST", "/accounts", {"email": TEAM})["account_id"]
         self.deliver(ANN, BOB, BOSS, TEAM)

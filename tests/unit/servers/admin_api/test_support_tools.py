@@ -1,4 +1,4 @@
-"""Tests of what support does about one account: debugging, protocols, floods, and the space of deleted mail."""
+"""Tests of what support does about one account: debugging, protocols, and the space of deleted mail."""
 
 from functools import partial
 from typing import Any
@@ -15,7 +15,7 @@ from sora.mail.account_settings import read_settings, restore_settings
 from sora.mail.mailbox.mailboxes import MailboxUseCases
 from sora.storage.interfaces.audit_trail import AuditQuery
 from sora.storage.interfaces.model import Actor
-from tests.unit.servers.admin_api.removal_case import ANN, BOB, BOSS, SOUGHT, USER, ZOE, RemovalCase
+from tests.unit.servers.admin_api.removal_case import ANN, BOB, BOSS, USER, ZOE, RemovalCase
 
 DAY = 86_400
 
@@ -114,33 +114,6 @@ class ProtocolTests(SupportCase):
         self.assertEqual(self.call_ok("GET", f"/accounts/{BOB}")["protocols_off"], ["pop3"])
 
 
-class FloodTests(SupportCase):
-    def test_flood_is_moved_for_its_recipient_and_its_period_only(self) -> None:
-        self.deliver(ANN, subject="Earlier", text="earlier")
-        for number in range(3):
-            self.deliver(ANN, BOB, sender=f"{number}@shop.example", text=str(number))
-        self.successResultOf(self.store.messages.remove(self.find_box(ANN).id, [2], USER))
-        self.refused(422, "GET", f"/messages/copies?recipient={ANN}")
-        groups = self.preview(f"recipient={ANN}&since=1970-01-01T00:00:00Z")["groups"]
-        sought = f"recipient={ANN}&since={groups[1]['first_arrived_at']}"
-        ids = [one["id"] for group in self.preview(sought, key=self.firm)["groups"] for one in group["copies"]]
-        self.deliver(ANN, subject="Later", text="later")
-        for count in (2, 0):
-            done = self.call_ok("POST", f"/messages/remove?{sought}", {"copies": ids, "into": "Flood"}, key=self.firm)
-            self.assertEqual((done["id"], done["copies"], done["missed"]), (None, count, 0))
-        boxes = self.find_box(ANN), self.find_box(ANN, "Flood"), self.find_box(BOB)
-        self.assertEqual([box.messages for box in boxes], [2, 2, 3])
-
-    def test_flood_is_not_moved_to_a_name_that_its_user_cannot_open(self) -> None:
-        self.deliver(ANN)
-        body = {"copies": [one["id"] for one in self.preview()["groups"][0]["copies"]]}
-        for name in ("Shared/Flood", f"Other Users/{BOB}/INBOX"):
-            self.refused(409, "POST", f"/messages/remove?{SOUGHT}", body | {"into": name})
-        self.assertEqual(
-            self.call_ok("POST", f"/messages/remove?{SOUGHT}", body | {"into": "Shared mail"})["copies"], 1
-        )
-
-
 class DeletedMailTests(SupportCase):
     def delete(self, count: int, name: str = "INBOX") -> None:
         """Deliver some messages to Ann, and delete them from a mailbox."""
@@ -152,6 +125,16 @@ class DeletedMailTests(SupportCase):
                 self.store.messages.move(self.find_box(ANN).id, range(first, first + count), box.id, USER)
             )
         self.successResultOf(self.store.messages.remove(box.id, range(box.uid_next, box.uid_next + count), USER))
+
+    def test_sums_name_the_removed_copies_and_the_trace_offers_no_purged_one(self) -> None:
+        self.delete(1)
+        self.deliver(ANN, sender="other@example.net", text="forged")
+        self.remove(self.preview("message_id=forged@x")["groups"][0]["copies"], "message_id=forged@x")
+        [inbox] = self.call_ok("GET", f"/accounts/{ANN}/deleted-usage")["mailboxes"]
+        self.assertEqual((inbox["messages"], inbox["removed"]), (2, 1))
+        self.call_ok("POST", f"/accounts/{ANN}/messages/purge", {"mailbox": "INBOX"})
+        traced = self.call_ok("GET", f"/messages/trace?recipient={ANN}")["messages"]
+        self.assertEqual([(one["removed"], one["now"]) for one in traced], [(None, [])] * 2)
 
     def read_usage(self, **given: Any) -> dict[str, int]:
         usage = self.call_ok("GET", f"/accounts/{ANN}/deleted-usage", **given)

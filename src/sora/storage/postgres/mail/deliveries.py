@@ -124,9 +124,10 @@ SELECT d.id, d.at, d.queue_id, d.message_id, d.sender, d.recipient, d.account_id
                       WHERE m.body_id = d.body_id AND x.account_id IN (d.account_id, b.account_id)) AS p
   LEFT JOIN LATERAL (SELECT expunged_at, who_address, protocol, session, how FROM tombstones
                       WHERE body_id = d.body_id AND account_id = d.account_id AND how <> 'move' AND restored_at IS NULL
+                        AND expunged_at <> purge_date()
                       UNION ALL
                      SELECT expunged_at, who_address, protocol, session, how FROM find_in_bulk_tombstones(d.body_id)
-                      WHERE account_id = d.account_id
+                      WHERE account_id = d.account_id AND expunged_at <> purge_date()
                       ORDER BY expunged_at DESC LIMIT 1) AS t ON true
  ORDER BY d.id DESC
 """
