@@ -79,7 +79,8 @@ class TidyDialog {
     Object.assign(this, { shown: null, run: preview.run });
     changed();
     const query = { ...choice, preview: preview.id, run: preview.run };
-    const done = await call(isMove ? "moveMessages" : "deleteMessages", query, { ids: this.ids });
+    const { ids } = this;
+    const done = await (isMove ? call("moveMessages", query, { ids }) : call("deleteMessages", query, { ids }));
     await awaitReload(this.onChanged());
     const text = t(isMove ? "tidy.moved" : "tidy.deleted", { number: done.messages, run: done.run });
     return [text, ...takeWarnings()].join(" ");

@@ -23,12 +23,13 @@ from tests.unit.servers.admin_api.api_case import ApiTestCase
 SECRET = "geheim" * 10
 PRIVATE = re.compile(
     r".*\.(password|password_hash|key|chain|script|reply.*|vacation_(text|subject)|version)|.*(profile|account)\.name"
-    r"|.*webhook\.url|.*\.team_signature"
+    r"|.*webhook\.url|.*\.team_signature|.*_chosen_messages\.(q|subject|body)"
 )
 """The parameters whose values must not be recorded, as `operation.parameter`."""
 SAMPLES = (
     *(True, False, 1, 2, "lr", "lrs", "ann@example.org", "bob@example.org", "$a@example.org", "$b@example.org"),
     *("a.example", "b.example", "192.0.2.1", "192.0.2.2", "2100-01-01T00:00:00Z", "2101-01-01T00:00:00Z", "1.1", "1.2"),
+    *("run-000000000001", "run-000000000002", "11", "12"),
 )
 
 

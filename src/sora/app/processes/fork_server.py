@@ -26,7 +26,7 @@ import attrs
 from sora.app.processes.memory_tuning import collect_young_garbage
 from sora.app.processes.process_name import set_process_name
 
-HANDOVER_VERSION: Final = "handover-13"
+HANDOVER_VERSION: Final = "handover-14"
 """Names what a parent and its children must agree on: pickled classes, names of modules, messages, and the schema.
 
 A fork server refuses a parent with another version, so an upgrade that changes it needs a full restart.

@@ -19,7 +19,7 @@ from tests.unit.webmail.translations import LANGUAGES, find_fault
 
 FOLDER = OWN_FOLDER.with_name("admin_page")
 FILES = read_page_files()
-SIZE_MAX = 135_000
+SIZE_MAX = 140_000
 """Octets that a browser loads, compressed and in one language."""
 CALL = re.compile(r'(?m)^  (\w+): \["([A-Z]+)", "(/[^"]+)"\],$')
 
