@@ -198,6 +198,13 @@ class OutboxTests(BlockingStoreCase):
         self.assertEqual((await self.store.bodies.read_staged([row.body.id]))[row.body.id], raw)
         self.assertEqual(await self.find_remembered(b"seen", b"other"), [b"seen"])
 
+    async def test_known_key_that_marks_a_duplicate_stores_and_queues_nothing(self) -> None:
+        key = attrs.evolve(self.make_key(b"filed"), marks_duplicate=True)
+        for is_duplicate in (False, True):
+            [done] = await self.outbox.insert_and_queue([new_message(self.inbox, message("Once"))], [outgoing()], [key])
+            self.assertEqual(done.is_duplicate, is_duplicate)
+        self.assertEqual((len(await self.read_uids()), len(await self.outbox.list_messages())), (1, 1))
+
     # Covers D3 of docs/develop/test-cases.md.
     async def test_duplicate_delivery_queues_no_additional_outgoing_mail(self) -> None:
         for _ in range(2):
