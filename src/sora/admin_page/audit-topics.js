@@ -44,7 +44,7 @@ const TOPICS = [
   [/mailbox|^shared_/, "topic.folder"],
   [/removal/, "removal.list"],
   [/queued|^relay_/, "queue.title"],
-  [/messages|^deliver$/, "messages"],
+  [/messages|^(deliver|undo_run)$/, "messages"],
   [/identity/, "topic.identity"],
   [/push/, "entry.push"],
   [/administrator/, "section.administrators"],
