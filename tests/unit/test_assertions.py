@@ -16,7 +16,8 @@ TESTS = Path(__file__).resolve().parents[1]
 ASSERTION = re.compile(
     r"^ +assert |\.(assert\w+|fail|failureResultOf|successResultOf)\(|AssertionError|expect=", re.MULTILINE
 )
-CALL = re.compile(r"\b(\w+)\(")
+CALL = re.compile(r"\b(check_\w+|\w+(?=\())")
+"""A call, or a check that a test passes on."""
 
 
 def list_functions(source: str) -> Iterator[tuple[str, str]]:

@@ -32,7 +32,7 @@ class WebmailCutTests(CutChecks, FolderTests):
 
         await self.visit(visit)
 
-    async def perform_with_closed_tabs(self, *rows: str) -> None:
+    async def check_with_closed_tabs(self, *rows: str) -> None:
         await self.perform(lambda: self.check_closed_tabs(self.answers.ports["http_user_api"], *rows))
 
     def use_module(self, path: str, script: str) -> Any:

@@ -100,7 +100,7 @@ class ContactCutTests(WebmailCutTests):
         await self.perform(self.check_cuts)
 
     async def test_action_is_completed_although_its_tab_closes(self) -> None:
-        await self.perform_with_closed_tabs("undo_of_deleting")
+        await self.check_with_closed_tabs("undo_of_deleting")
 
     async def test_undo_that_fails_stays_on_offer(self) -> None:
         await self.perform(lambda: self.check_failed_undos("undo_of_deleting", "undo_of_merging"))

@@ -148,7 +148,7 @@ class MailCutTests(WebmailCutTests):
         await self.perform(self.check_cuts)
 
     async def test_action_is_completed_although_its_tab_closes(self) -> None:
-        await self.perform_with_closed_tabs("undo_of_deleting", "undo_of_destroying", "several_labels")
+        await self.check_with_closed_tabs("undo_of_deleting", "undo_of_destroying", "several_labels")
 
     async def test_undo_that_fails_stays_on_offer(self) -> None:
         await self.perform(

@@ -142,7 +142,7 @@ class SettingsCutTests(WebmailCutTests):
         await self.perform(self.check_cuts)
 
     async def test_action_is_completed_although_its_tab_closes(self) -> None:
-        await self.perform_with_closed_tabs("filter", "undo_of_deleting_a_filter")
+        await self.check_with_closed_tabs("filter", "undo_of_deleting_a_filter")
 
     async def test_undo_that_fails_stays_on_offer(self) -> None:
         await self.perform(lambda: self.check_failed_undos("undo_of_deleting_a_filter"))
