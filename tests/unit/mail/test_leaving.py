@@ -2,10 +2,12 @@
 
 from sora.aio import start
 from sora.core.errors import ListWithoutMembers, NoSuchAccount, SoraError
+from sora.mail.delivery.delivery_tracer import DeliveryTracer
 from sora.mail.delivery.recipient_admission import RecipientAdmission
 from sora.mail.delivery.recipient_lookup import resolve_recipients
 from sora.mail.leaving import let_account_leave
 from sora.storage.interfaces.accounts import AccountChangeScope, AccountStatus
+from sora.storage.interfaces.deliveries import DeliveryQuery
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.interfaces.outbox import OutgoingReason
@@ -115,6 +117,17 @@ class LeaverMailTests(ForwardingCase):
         self.limit(ANN)
         self.assertNotIsInstance(self.send(), SoraError)
         self.assertEqual(self.count(ANN, BOB), [0, 1])
+
+    def test_trace_names_no_filing_for_a_full_leaver(self) -> None:
+        self.build(after='require "fileinto"; fileinto "INBOX";')
+        self.forward(ANN, BOB, keep_copy=True)
+        self.leave()
+        self.limit(ANN)
+        self.deliverer._tracer = DeliveryTracer(self.store.deliveries, self.clock)
+        self.send()
+        self.clock.advance(1)
+        [traced] = self.successResultOf(self.store.deliveries.list_deliveries(DeliveryQuery(recipient=ANN), limit=10))
+        self.assertEqual(traced.delivery.reasons, ("forwarded",))
 
     def test_refusal_holds_despite_a_catch_all(self) -> None:
         self.successResultOf(self.store.accounts.add_alias(self.ids[BOB], "*@example.org"))
