@@ -277,7 +277,6 @@ def export_maildir(
     path: str | None,
     users: Any,
     layout: str,
-    without_held_mail: bool,
     as_json: bool,
     jobs: int,
     progress: bool | None,
@@ -298,7 +297,7 @@ def export_maildir(
     from sora.migration.maildir.export_mailbox import ExportOptions
     from sora.migration.maildir.held_mail import refuse_held_mail
 
-    if without_held_mail and chosen["with_held_mail"]:
+    if chosen["without_held_mail"] and chosen["with_held_mail"]:
         raise click.UsageError("--with-held-mail excludes --without-held-mail")
     accounts = read_users(email, path, users)
     sieve_paths = find_sieve_paths(chosen.pop("sieve_path"), accounts)
@@ -307,7 +306,7 @@ def export_maildir(
     options = ExportOptions(layout=FolderLayout(layout), **chosen)
 
     async def record_and_export(run: BulkRun, report: AccountReport) -> None:
-        if not (options.with_held_mail or without_held_mail):
+        if not (options.with_held_mail or options.without_held_mail):
             await refuse_held_mail(run.storage.store, report.account)
         if not options.dry_run:
             try:

@@ -71,6 +71,8 @@ class ExportOptions:
     """The number of UIDs that Dovecot must skip, because messages that still arrive here may get them."""
     with_held_mail: bool = False
     """Whether the deleted mail of an account on hold is exported too."""
+    without_held_mail: bool = False
+    """Whether the Maildir must not have such mail, also none of an earlier export."""
     since: datetime | None = None
     until: datetime | None = None
     """Only messages that arrived between `since` (inclusive) and `until` (exclusive) are exported."""

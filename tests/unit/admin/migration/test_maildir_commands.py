@@ -94,6 +94,12 @@ class ExportOptionTests(CliTestCase):
             self.export(name, f"--{name}-held-mail")
             self.assertTrue((self.folder / name / "cur").exists())
             self.assertEqual(any((self.folder / name).glob(".Deleted on hold*")), name == "with")
+        self.assertEqual(self.export("without", "--without-held-mail").exit_code, 0)
+        refused = self.export("with", "--without-held-mail")
+        self.assertEqual((refused.exit_code, "an earlier export has put held mail" in refused.stderr), (1, True))
+        for options in (("--delete",), ()):
+            self.assertEqual(self.export("with", "--without-held-mail", *options).exit_code, 0)
+            self.assertEqual(list((self.folder / "with").glob(".Deleted on hold*/*/*")), [])
 
     def test_imports_of_many_users_copy_nothing_if_two_of_them_lead_to_one_account(self) -> None:
         self.run_ok("accounts", "update", "--email", USER, "--add-alias", "former@example.com")
