@@ -13,7 +13,7 @@ MESSAGE = b"From: bob@example.net\r\nSubject: Plans\r\n\r\nText\r\n"
 
 @long_test
 class FolderTreeTests(FolderTests):
-    async def visit_tree(self, visit: Callable[[WebmailUser], None]) -> None:
+    async def visit_tree(self, visit: Callable[[WebmailUser], None], sharing: str = "") -> None:
         """Show the list of folders. Proj is shared, and has handed that down to Proj/New and Proj/New/Deep."""
 
         def begin(user: WebmailUser) -> None:
@@ -28,6 +28,7 @@ class FolderTreeTests(FolderTests):
             visit(user)
 
         await self.create_team()
+        self.tables = self.tables.replace("[shared_mailboxes]\n", f"[shared_mailboxes]\n{sharing}\n")
         await self.visit(begin)
 
     def list_folders(self) -> dict[str, str]:
@@ -117,6 +118,29 @@ class FolderTreeTests(FolderTests):
             self.assertFalse(user.browser.run("Boolean(document.querySelector('dialog [name=follow]'))"))
 
         await self.visit_tree(visit)
+
+    async def test_reader_who_gets_a_moved_tree_in_another_way_keeps_his_marks(self) -> None:
+        def count_unread(name: str) -> bytes:
+            with self.connect(TEAM) as client:
+                return client.status(f'"Other Users/{ANNA.partition("@")[0]}/{name}"', "(UNSEEN)")[1][0].split()[-1]
+
+        def visit(user: WebmailUser) -> None:
+            with self.connect() as client:
+                self.assertEqual(client.setacl("Private", "anyone", "lr")[0], "OK")
+                self.sql("UPDATE grants SET has_own_marks = true")
+                for name in ("Proj/New", "Proj/New/Deep"):
+                    client.select(name)
+                    client.store("1:*", "+FLAGS", "\\Seen")
+            self.assertEqual(count_unread("Proj/New/Deep"), b"2)")
+            user.browser.run("location.reload()")
+            self.choose_parent(user, "New", "Private")
+            self.tick_following(user)
+            user.click("Save")
+            user.wait_for_text("New: shared with")
+            self.wait_for_shared("Proj")
+            self.assertEqual([count_unread(name) for name in ("Private/New", "Private/New/Deep")], [b"2)", b"2)"])
+
+        await self.visit_tree(visit, "allow_anyone_identifier = true")
 
     async def test_tree_is_deleted_after_one_question_and_undo_brings_back_exactly_that(self) -> None:
         def visit(user: WebmailUser) -> None:

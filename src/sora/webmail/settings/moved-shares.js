@@ -75,6 +75,16 @@ export class MovedShares {
     return this.isTicked && this.canFollowParent ? { from: this.parentId && splitId(this.parentId).plain } : null;
   }
 
+  /**
+   * Return the new parent's principals that must be copied before the former shares end. A member of a group would otherwise
+   * lose the subfolders for a moment, and get them back with the owner's read marks.
+   */
+  listEarlyPrincipals() {
+    const [top, ...below] = this.tree;
+    const [former, coming] = [top, this.parent].map((mailbox) => Object.keys(mailbox?.shareWith ?? {}));
+    return below.length && former.some((id) => !coming.includes(id)) ? coming.filter((id) => !former.includes(id)) : [];
+  }
+
   /** Return a sentence that names all who have rights in some mailboxes. @param {string} name @param {Mailbox[]} mailboxes */
   describeReaders(name, mailboxes) {
     const readers = mailboxes.flatMap((mailbox) =>
