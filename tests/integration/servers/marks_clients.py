@@ -1,10 +1,12 @@
 """Clients that follow a shared folder by asking only for its changes."""
 
+import json
 import re
 from collections.abc import Iterable
+from http.client import HTTPConnection
 from typing import Any
 
-from tests.support.blocking_clients import BlockingImapClient, BlockingJmapClient, expect
+from tests.support.blocking_clients import TIMEOUT, BlockingImapClient, BlockingJmapClient, expect
 
 _FETCH = re.compile(rb"\* \d+ FETCH (?=.*UID (\d+))(?=.*FLAGS \(([^)]*)\))(?=.*MODSEQ \((\d+)\))")
 _VANISHED = re.compile(rb"\* VANISHED (?:\(EARLIER\) )?(.*)")
@@ -57,18 +59,38 @@ class CachedObjects:
 
     def __init__(self, client: BlockingJmapClient, account: str, kind: str, properties: list[str]) -> None:
         self._client, self._account, self._kind, self._properties = client, account, kind, properties
-        self._state = ""
+        self.state = ""
         self._objects: dict[str, Any] = {}
 
     def update(self) -> list[Any]:
         """Return the objects, after checking that the changes name all in which a fresh client differs."""
         answer = self._client.call(f"{self._kind}/get", accountId=self._account, properties=self._properties)
         fresh = {one["id"]: one for one in answer["list"]}
-        if self._state:
-            changes = self._client.call(f"{self._kind}/changes", accountId=self._account, sinceState=self._state)
+        if self.state:
+            changes = self._client.call(f"{self._kind}/changes", accountId=self._account, sinceState=self.state)
             if "updated" in changes:
                 differing = {id for id in {*fresh, *self._objects} if fresh.get(id) != self._objects.get(id)}
                 untold = differing - {*changes["created"], *changes["updated"], *changes["destroyed"]}
                 expect(not untold, f"{self._kind}/changes omits objects: {untold}")
-        self._state, self._objects = answer["state"], fresh
+        self.state, self._objects = answer["state"], fresh
         return answer["list"]
+
+
+class PushedStates:
+    """The states of an account that an open JMAP client hears of (RFC 8620 7.3)."""
+
+    def __init__(self, address: tuple[str, int], headers: dict[str, str], account: str) -> None:
+        self._connection, self._account = HTTPConnection(*address, timeout=TIMEOUT), account
+        self._connection.request("GET", "/jmap/events?types=Email", headers=headers)
+        self._events = self._connection.getresponse()
+        self._states: dict[str, str] = {}
+
+    def wait_for(self, kind: str, state: str) -> None:
+        """Read events until the last one for a kind of objects has a state. Raises `TimeoutError`."""
+        while self._states.get(kind) != state:
+            expect(line := self._events.readline(), "the server ends the stream of events")
+            if line.startswith(b"data:"):
+                self._states |= json.loads(line.removeprefix(b"data:"))["changed"].get(self._account, {})
+
+    def close(self) -> None:
+        self._connection.close()

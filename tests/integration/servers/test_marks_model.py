@@ -15,7 +15,7 @@ from urllib.parse import quote
 from twisted.trial import unittest
 
 from sora.servers.jmap.calls.context import ACCOUNT, CORE
-from tests.integration.servers.marks_clients import CachedFolder, CachedObjects
+from tests.integration.servers.marks_clients import CachedFolder, CachedObjects, PushedStates
 from tests.support.blocking_clients import (
     BlockingImapClient,
     BlockingJmapClient,
@@ -126,6 +126,7 @@ class RandomMarks:
             one.address: ReaderClients(partial(case.connect, one), case.open_jmap(one), self.jmap.account)
             for one in readers
         }
+        self.pushed = {one.address: case.open_events(one, self.jmap.account) for one in readers}
         case.call_api("PUT", f"/groups/{self.model.group}", {})
         for name in FOLDERS[1:]:
             self.imap.run(f'CREATE "{name}"')
@@ -263,8 +264,10 @@ class RandomMarks:
         expect(re.search(rb"UNSEEN %d\)" % len(unread), status), f"STATUS counts other marks: {status!r}")
 
     def check_jmap(self, reader: str, folders: list[str]) -> None:
-        self.clients[reader].emails.update()
-        counts = {one["name"].upper(): one for one in self.clients[reader].mailboxes.update()}
+        clients = self.clients[reader]
+        clients.emails.update()
+        counts = {one["name"].upper(): one for one in clients.mailboxes.update()}
+        self.pushed[reader].wait_for("Email", clients.emails.state)
         for folder in folders:
             shown, marks = counts[folder.rpartition("/")[2].upper()], self.model.list_marks(reader, folder)
             # Copies of a message in one folder are one Email.
@@ -324,6 +327,11 @@ class MarksModelTests(unittest.SynchronousTestCase):
 
     def open_jmap(self, account: Account) -> BlockingJmapClient:
         return BlockingJmapClient(("127.0.0.1", self.web), make_basic_header(account.address, account.password))
+
+    def open_events(self, account: Account, owner: str) -> PushedStates:
+        events = PushedStates(("127.0.0.1", self.web), make_basic_header(account.address, account.password), owner)
+        self.addCleanup(events.close)
+        return events
 
     def test_all_clients_show_the_marks_of_the_model_after_each_random_step(self) -> None:
         for seed in range(choose_size(usual=1, full=10)):

@@ -254,6 +254,7 @@ _ADMIN_PAGE: Final = {
     "removing_an_administrator": PageAction(["missing"]),
     "requiring_factors": PageAction(["required"]),
     "unblocking": PageAction(["0"]),
+    "unblocking_a_network": PageAction(["0"]),
     "retrying_all_mail": PageAction(["0 failed"]),
     "deleting_queued_mail": PageAction(["missing"]),
 }

@@ -178,21 +178,32 @@ class AdminPageCutTests(CutChecks, AdminPageTests):
             AGREE
         ], lambda: "required" if self.read("/domains/example.com/second-factor")["required"] else "optional"
 
-    def prepare_unblocking(self, name: str) -> Prepared:
-        blocks = [{"name": ANNA, "network": "192.0.2.1/32", "failures": 9, "delay": 0.0, "blocked": 60.0}]
+    def show_block(self, user_name: str, *, cleared_by: str | None) -> Callable[[], int]:
+        """Show a block that a request with some name ends, and return a function that counts the blocks."""
+        blocks = [{"name": user_name, "network": "192.0.2.1/32", "failures": 9, "delay": 0.0, "blocked": 60.0}]
 
         send_control_request = api.send_control_request
 
         def answer_as_workers(state: Any, request: Any, details: Any) -> list[Any]:
             if request not in (THROTTLE_LIST, THROTTLE_CLEAR):
                 return send_control_request(state, request, details)
-            if request is THROTTLE_CLEAR and details["name"] == ANNA:
+            if request is THROTTLE_CLEAR and details.get("name") == cleared_by:
                 blocks.clear()
             return [blocks[:]]
 
         self.patch(api, "send_control_request", answer_as_workers)
         self.go_to("/health")
-        return ["#throttle button"], lambda: len(blocks)
+        return lambda: len(blocks)
+
+    def prepare_unblocking(self, name: str) -> Prepared:
+        return ["#throttle button"], self.show_block(ANNA, cleared_by=ANNA)
+
+    def prepare_unblocking_a_network(self, name: str) -> Prepared:
+        count_blocks = self.show_block("no address", cleared_by=None)
+        self.browser.wait("document.querySelector('#throttle button')")
+        self.browser.run("document.querySelector('#throttle button').click()")
+        self.browser.wait(f"document.querySelector('{AGREE}')")
+        return [AGREE], count_blocks
 
     def queue_failed_mail(self, name: str) -> None:
         self.sql(QUEUE_FAILED_MAIL, [f"{name}@example.net"])
