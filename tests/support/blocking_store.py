@@ -27,6 +27,7 @@ from sora.core.quota import NO_LIMITS, QuotaLimits
 from sora.mail.texts.text_reader import TextReader
 from sora.storage.postgres.connection.adapter import Rows
 from sora.storage.postgres.connection.change_page import ChangePage
+from sora.storage.postgres.connection.lock_turns import LockTurns
 from sora.storage.postgres.connection.pool import PoolCounters
 from sora.storage.postgres.connection.statement import Parameters, SqlStatement
 from sora.storage.postgres.feed.database_feed import CHANNEL, PostgresFeed
@@ -96,11 +97,14 @@ class BlockingFeed(PostgresFeed):
 class BlockingPool:
     """Stands for the `ConnectionPool` of one store. It empties the database before the first statement."""
 
-    def __init__(self, database: WarmDatabase, timers: _ImmediateTimers, feed: BlockingFeed) -> None:
+    waiting_count = 0
+
+    def __init__(self, database: WarmDatabase, timers: Any, feed: BlockingFeed) -> None:
         self.settings = database.settings
         self.primary_watch = database.opener.primary_watch
         self.reactor = timers
         self.counters = PoolCounters()
+        self.lock_turns = LockTurns(database.settings, timers)
         self._database = database
         self._feed = feed
         self.is_emptied = False

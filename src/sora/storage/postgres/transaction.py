@@ -60,6 +60,8 @@ class _TransactionClient(DatabaseClient):
     async def fetch(self, statement: SqlStatement | str, params: Parameters | None = None) -> Rows:
         return await self._transaction.fetch(statement, params)
 
+    fetch_locking = fetch
+
     async def change(
         self, statement: SqlStatement | str, params: Parameters | None = None, *, mailboxes: Iterable[int] | None = None
     ) -> Rows:

@@ -89,7 +89,7 @@ class PostgresScripts(SqlStore):
     def __init__(self, database: DatabaseClient, policy: StoragePolicy, trail: PostgresAuditTrail) -> None:
         super().__init__(database, policy, trail)
         self._uploads: RequestBatcher[_ScriptUpload, bool] = make_commit_batcher(
-            self._store_batch, database.pool.reactor
+            self._store_batch, database.pool.reactor, list_locks=lambda upload: [upload.account]
         )
         self._uploading_accounts: set[AccountId] = set()
 

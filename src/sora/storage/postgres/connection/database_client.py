@@ -2,15 +2,17 @@
 
 A read whose connection was lost is repeated once on another connection. A change whose answer was lost is never
 repeated and raises `CommitUnknown`. Statements that PostgreSQL rolled back because of conflicts are repeated.
+Everything that may wait for a lock follows the rule of `lock_turns.py`.
 """
 
 import json
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from functools import partial
 from typing import Final
 
 from twisted.internet.defer import Deferred
 
-from sora.aio import returns_deferred, start
+from sora.aio import returns_deferred
 from sora.core.errors import CommitUnknown, SoraError, Temporary
 from sora.observe.storage_metrics import TRANSACTION_SECONDS, TRANSACTIONS
 from sora.storage.postgres.connection.adapter import DatabaseConnection, Rows, RowsWithNotices
@@ -20,8 +22,10 @@ from sora.storage.postgres.connection.failures import (
     NotReplicated,
     StatementFailure,
     classify_failure,
+    is_lock_timeout,
     translate_error,
 )
+from sora.storage.postgres.connection.lock_turns import BEGIN_WITHOUT_TURN, COMMIT_WITHOUT_TURN
 from sora.storage.postgres.connection.pool import ConnectionPool
 from sora.storage.postgres.connection.standby_requirement import REQUIRES_STANDBY, StandbyRequirement
 from sora.storage.postgres.connection.statement import Parameters, SqlStatement, join_statements, make_call_statement
@@ -59,6 +63,15 @@ class DatabaseTransaction:
         """Run a statement in the transaction and return its rows."""
         self._pool.counters.round_trips += 1
         return self._connection.query(statement, params)
+
+    def begin(self, *, has_turn: bool) -> Deferred[Rows]:
+        """Begin the transaction. Only `DatabaseClient` does that."""
+        return self.fetch("BEGIN" if has_turn else BEGIN_WITHOUT_TURN)
+
+    def commit(self, *, has_turn: bool) -> Deferred[Rows]:
+        """Commit the transaction. Only `DatabaseClient` does that."""
+        milliseconds = round(self._pool.settings.lock_timeout * 1000)
+        return self.fetch("COMMIT" if has_turn else COMMIT_WITHOUT_TURN.format(milliseconds=milliseconds))
 
     async def check_sign_in(self) -> None:
         """Run `list_sign_in_checks`."""
@@ -129,7 +142,44 @@ class DatabaseClient:
         try:
             return await self.pool.query(statement, params)
         except Exception as error:  # noqa: BLE001  judged, translated, and raised again
-            return await self._retry_statement(error, statement, params, changes=False)
+            return await self._retry_statement(self.pool.query, error, statement, params, changes=False)
+
+    async def fetch_locking(self, statement: SqlStatement | str, params: Parameters | None = None) -> Rows:
+        """Do as `fetch` for a statement that records something on the side, and so may wait for a lock."""
+        try:
+            return await self._query_locking(statement, params)
+        except Exception as error:  # noqa: BLE001  as in `fetch`
+            return await self._retry_statement(self._query_locking, error, statement, params, changes=False)
+
+    async def _query_locking(self, statement: SqlStatement | str, params: Parameters | None) -> Rows:
+        """Do as `ConnectionPool.query`, with a turn if there is one."""
+        pool, turns = self.pool, self.pool.lock_turns
+        # A turn would be idle while its request waits for a connection.
+        if pool.waiting_count or not turns.take():
+            return await turns.run(pool.run, partial(self._attempt_statement, statement, params))
+        try:
+            return await pool.query(statement, params)
+        finally:
+            turns.give_back()
+
+    async def _attempt_statement(
+        self, statement: SqlStatement | str, params: Parameters | None, connection: DatabaseConnection, has_turn: bool
+    ) -> Rows:
+        transaction = DatabaseTransaction(connection, self.pool)
+        if has_turn:
+            return await transaction.fetch(statement, params)
+        rows: Rows = []
+        try:
+            await transaction.begin(has_turn=False)
+            rows = await transaction.fetch(statement, params)
+            answer = await transaction.commit(has_turn=False)
+        except NotReplicated:
+            raise NotReplicated(rows) from None
+        except Exception as error:
+            if _is_impatient(statement) and is_lock_timeout(error):
+                raise translate_error(error, changes=True) from None
+            raise
+        return RowsWithNotices(rows, answer.transaction_id) if isinstance(answer, RowsWithNotices) else rows
 
     async def change(
         self, statement: SqlStatement | str, params: Parameters | None = None, *, mailboxes: Iterable[int] | None = None
@@ -181,9 +231,9 @@ class DatabaseClient:
         if requirement.needs_checks:
             await requirement.check_before_commit(self._ask_for_standby)
         try:
-            rows = await self.pool.query(statement, params)
+            rows = await self._query_locking(statement, params)
         except Exception as error:  # noqa: BLE001  as in `fetch`
-            rows = await self._retry_statement(error, statement, params, changes=True)
+            rows = await self._retry_statement(self._query_locking, error, statement, params, changes=True)
         if requirement.needs_checks or type(rows) is RowsWithNotices:
             await self._confirm_commit(requirement, began_at, rows)
         return rows
@@ -236,7 +286,13 @@ class DatabaseClient:
         return await self.fetch(statement, arguments)
 
     async def _retry_statement(
-        self, error: Exception, statement: SqlStatement | str, params: Parameters | None, *, changes: bool
+        self,
+        query: Callable[[SqlStatement | str, Parameters | None], Awaitable[Rows]],
+        error: Exception,
+        statement: SqlStatement | str,
+        params: Parameters | None,
+        *,
+        changes: bool,
     ) -> Rows:
         if isinstance(error, SoraError):
             raise error
@@ -260,21 +316,21 @@ class DatabaseClient:
             elif judged is not StatementFailure.REPEAT:
                 break
             try:
-                return await self.pool.query(
-                    statement, params if isinstance(statement, SqlStatement) else params or None
-                )
+                return await query(statement, params if isinstance(statement, SqlStatement) else params or None)
             except SoraError:
                 raise
             except Exception as another:  # noqa: BLE001  judged by the next turn, translated below
                 error = another
+        if is_lock_timeout(error) and not _is_impatient(statement):
+            self.pool.lock_turns.record_timeout()
         raise translate_error(error, changes=changes) from None
 
     @returns_deferred
     async def transact[T](self, body: Callable[[DatabaseTransaction], Awaitable[T]]) -> T:
-        """Run `body` in one transaction, and repeat it if PostgreSQL rolls it back because of conflicts.
+        """Run `body` in one transaction, and repeat it if PostgreSQL rolls it back because of conflicts or locks.
 
-        The body must change nothing except the database, because it may run several times. Raises `CommitUnknown` if
-        the answer to COMMIT was lost.
+        The body must change nothing except the database, because it may run several times. It must not use this client,
+        because it holds a connection. Raises `CommitUnknown` if the answer to COMMIT was lost.
         """
         requirement, began_at = self.pool.primary_watch.standby_requirement, self.pool.reactor.seconds()
         try:
@@ -289,26 +345,26 @@ class DatabaseClient:
     async def _retry_transaction[T](self, body: Callable[[DatabaseTransaction], Awaitable[T]]) -> tuple[T, Rows]:
         for attempt in range(_TRIES):
             try:
-                result: tuple[T, Rows] = await self.pool.run(lambda c: start(self._run_transaction(c, body)))
+                return await self.pool.lock_turns.run(self.pool.run, partial(self._run_transaction, body))
             except _TransactionFailed as failed:
+                if is_lock_timeout(failed):
+                    self.pool.lock_turns.record_timeout()
                 again = classify_failure(failed.error) in (StatementFailure.REPEAT, StatementFailure.STALE)
                 if failed.was_committing or not again or attempt == _TRIES - 1:
                     raise translate_error(failed.error, changes=failed.was_committing) from None
-            else:
-                return result
         raise AssertionError("the last attempt either returned or raised")
 
     async def _run_transaction[T](
-        self, connection: DatabaseConnection, body: Callable[[DatabaseTransaction], Awaitable[T]]
+        self, body: Callable[[DatabaseTransaction], Awaitable[T]], connection: DatabaseConnection, has_turn: bool
     ) -> tuple[T, Rows]:
         """Return the result of `body`, and the answer to COMMIT."""
         transaction = DatabaseTransaction(connection, self.pool)
         committing, began, status = False, self.pool.reactor.seconds(), "rollback"
         try:
-            await transaction.fetch("BEGIN")
+            await transaction.begin(has_turn=has_turn)
             result = await body(transaction)
             committing = True
-            commit_answer = await transaction.fetch("COMMIT")
+            commit_answer = await transaction.commit(has_turn=has_turn)
             status = "commit"
         except Exception as error:
             if classify_failure(error) is StatementFailure.REFUSED and not hasattr(error, "pgcode"):
@@ -321,10 +377,15 @@ class DatabaseClient:
         return result, commit_answer
 
 
+def _is_impatient(statement: SqlStatement | str) -> bool:
+    return isinstance(statement, SqlStatement) and statement.is_impatient
+
+
 class _TransactionFailed(Exception):
     """A failed transaction. If `was_committing`, it may have been committed."""
 
     def __init__(self, error: BaseException, *, committing: bool) -> None:
         super().__init__(error)
         self.error = error
+        self.pgcode = getattr(error, "pgcode", None)
         self.was_committing = committing

@@ -56,9 +56,9 @@ _STALE: Final = frozenset({"26000", "42P05", "0A000"})
 The last code also means that PostgreSQL does not support something. The message is translated and cannot tell them
 apart, but a second attempt without a prepared statement can.
 """
-LOCKED: Final = "55P03"
+_LOCKED: Final = "55P03"
 """lock_not_available: another transaction held a lock for longer than `lock_timeout`."""
-_BUSY: Final = frozenset({"57014", LOCKED})
+_BUSY: Final = frozenset({"57014", _LOCKED})
 _FULL: Final = frozenset({"53100"})
 _READ_ONLY: Final = "25006"
 _AWAY_CLASSES: Final = ("08", "53", "57", "58", "XX", "F0")
@@ -102,6 +102,11 @@ def classify_failure(error: BaseException) -> StatementFailure:
     return StatementFailure.REFUSED
 
 
+def is_lock_timeout(error: BaseException) -> bool:
+    """Return whether PostgreSQL has ended a statement because a lock was not granted in time."""
+    return getattr(error, "pgcode", None) == _LOCKED
+
+
 def _find_constraint(error: psycopg2.Error) -> Any:
     """Return the name of the violated constraint, or None."""
     return getattr(error, "constraint", error.diag.constraint_name)
@@ -129,7 +134,7 @@ def translate_error(error: BaseException, *, changes: bool) -> BaseException:
     if code in ERRORS_BY_SQLSTATE:
         return ERRORS_BY_SQLSTATE[code](_find_message(error))
     if code in _BUSY or classify_failure(error) is StatementFailure.REPEAT:
-        return (LockNotGranted if code == LOCKED else errors.Busy)("the database is busy, try again later")
+        return (LockNotGranted if code == _LOCKED else errors.Busy)("the database is busy, try again later")
     if code == _READ_ONLY:
         return errors.StorageFull("the database is read-only at the moment")
     if code in _FULL:
