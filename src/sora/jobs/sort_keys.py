@@ -1,4 +1,4 @@
-"""Packs what SORT and THREAD read of large mailboxes, so that they need not read all bodies."""
+"""Packs what SORT, THREAD and searches for people and subjects read of large mailboxes, so that they read less."""
 
 from collections.abc import Callable
 from functools import partial
@@ -11,10 +11,9 @@ from sora.jobs.changed_mailboxes import ChangedMailboxes
 from sora.jobs.pacing import rest_after_work
 from sora.jobs.worker import BackgroundWorker
 from sora.storage.interfaces.mail_store import ChangeFeed, MessageStore
+from sora.storage.interfaces.search_columns import UIDS_IN_PAGE
 
 _INTERVAL: Final = 30.0
-_MESSAGES_MIN: Final = 20_000
-"""Messages of a mailbox whose sort keys are packed. For fewer, reading the bodies takes less than 0.2 s."""
 _SHARE: Final = 1 / 3
 """The part of its time that the job works: PostgreSQL has other work."""
 _ITEM_PREFIX: Final = "mailbox "
@@ -38,7 +37,7 @@ class SortKeyPacker(BackgroundWorker):
         began = self._clock.seconds()
         failed = [item for item in await self.guard.list_due(_RETRIES_AT_ONCE) if item.startswith(_ITEM_PREFIX)]
         self._changed.add(MailboxId(int(item.removeprefix(_ITEM_PREFIX))) for item in failed)
-        unpacked = await self._changed.find_work(partial(self._messages.find_unpacked_page, messages_min=_MESSAGES_MIN))
+        unpacked = await self._changed.find_work(partial(self._messages.find_unpacked_page, messages_min=UIDS_IN_PAGE))
         if unpacked is None:
             return False
         mailbox, page = unpacked
