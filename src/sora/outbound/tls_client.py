@@ -7,10 +7,9 @@ from pathlib import Path
 from typing import Any
 
 import attrs
-from twisted.internet.endpoints import connectProtocol
 from twisted.internet.error import ConnectError
 from twisted.internet.interfaces import IStreamClientEndpoint
-from twisted.internet.protocol import Protocol
+from twisted.internet.protocol import Factory, Protocol
 from zope.interface import implementer
 
 from sora.aio import Reactor, returns_deferred
@@ -57,6 +56,18 @@ def start_transport(connected: socket.socket, peer: Any, protocol: Any, reactor:
         LeanConnection(connected, peer, protocol, reactor).begin()
 
 
+class SingleProtocolFactory(Factory):
+    """Connects one protocol. That of Twisted's `connectProtocol` logs two lines for each connection."""
+
+    noisy = False
+
+    def __init__(self, protocol: Protocol) -> None:
+        self._protocol = protocol
+
+    def buildProtocol(self, addr: Any) -> Protocol:
+        return self._protocol
+
+
 @implementer(IStreamClientEndpoint)
 @attrs.frozen
 class LeanEndpoint:
@@ -70,7 +81,7 @@ class LeanEndpoint:
     @returns_deferred
     async def connect(self, protocolFactory: Any) -> Any:  # noqa: N803  Twisted's name
         """Connect a protocol."""
-        former = (await connectProtocol(self._endpoint, Protocol())).transport  # type: ignore[no-untyped-call]
+        former = (await self._endpoint.connect(SingleProtocolFactory(Protocol()))).transport
         former.stopReading()
         plain, protocol = former.getHandle(), protocolFactory.buildProtocol(former.getPeer())
         try:
