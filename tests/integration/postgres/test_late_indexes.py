@@ -9,7 +9,8 @@ from twisted.trial import unittest
 
 from sora.aio import start
 from sora.core.ids import MailboxId
-from sora.storage.postgres.schema import definitions, migrate
+from sora.storage.postgres.connection.opening import ConnectionOpener
+from sora.storage.postgres.schema import definitions, late_indexes, migrate
 from sora.storage.postgres.schema.late_indexes import build_late_indexes
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import new_message
@@ -98,6 +99,34 @@ class LateIndexTests(unittest.TestCase):
         self.assertLess(set(self.former_indexes), set(self.sql(INDEXES)))
         self.assertTrue(await build_late_indexes(self.store.database))
         await self.assert_indexes_of_a_new_database()
+
+    @long_test
+    async def test_build_that_waits_for_another_program_is_stuck_until_that_ends(self) -> None:
+        await self.upgrade()
+        build, holder = await self.start_held_build()
+        await poll_until(lambda: self.sql("SELECT FROM pg_locks WHERE waitstart IS NOT NULL"))
+        self.patch(late_indexes, "BUILD_WAIT_MAX", 3_600.0)
+        self.assertEqual(await self.store.stuck_items.summarize(), [])
+        self.patch(late_indexes, "BUILD_WAIT_MAX", 0.0)
+        (work,) = await self.store.stuck_items.summarize()
+        self.assertRegex(work.describe(), f"^indexes: 1 stuck.* process {holder.info.backend_pid} ends")
+        holder.cursor().execute("SET application_name = sora")
+        self.assertEqual(await self.store.stuck_items.summarize(), [])
+        holder.cursor().execute("RESET application_name; COMMIT")
+        self.assertTrue(await build)
+        self.assertEqual(await self.store.stuck_items.summarize(), [])
+
+    async def test_timeout_of_the_database_for_transactions_does_not_apply_to_a_session(self) -> None:
+        settings = await migrated()
+        self.addCleanup(server().drop, settings.name)
+        # The setting exists from PostgreSQL 17 on.
+        exists = server().execute(settings.name, "SELECT FROM pg_settings WHERE name = 'transaction_timeout'")
+        if exists:
+            server().execute(settings.name, f"ALTER DATABASE {settings.name} SET transaction_timeout = '1min'")
+        connection = await ConnectionOpener(settings, reactor).start()
+        self.addCleanup(connection.close)
+        rows = await connection.query("SELECT current_setting('transaction_timeout', true)")
+        self.assertEqual(rows, [("0" if exists else None,)])
 
     @long_test
     async def test_former_index_is_dropped_if_only_that_was_left_to_do(self) -> None:

@@ -7,6 +7,7 @@ from sora.aio import returns_deferred
 from sora.storage.interfaces.stuck_items import StuckWork
 from sora.storage.postgres.connection.statement import SqlStatement
 from sora.storage.postgres.rows import clean_text, make_value
+from sora.storage.postgres.schema import late_indexes
 from sora.storage.postgres.sql_store import SqlStore
 
 _DELAY: Final = SqlStatement("SELECT delay_items(%(job)s, %(items)s::text[], %(error)s, %(shown)s)")
@@ -16,10 +17,12 @@ _DUE: Final = SqlStatement("""
 SELECT item FROM stuck_items WHERE job = %(job)s AND due_at <= now() ORDER BY due_at, item LIMIT %(limit)s
 """)
 _ITEMS: Final = SqlStatement("SELECT item FROM stuck_items WHERE job = %(job)s ORDER BY item")
-_SUMMARY: Final = SqlStatement("""
+_SUMMARY: Final = SqlStatement(f"""
 SELECT DISTINCT ON (job) job, count(*) OVER (PARTITION BY job), item, since, error
-  FROM stuck_items WHERE expires_at > now() ORDER BY job, since, item
-""")
+  FROM (SELECT job, item, since, error FROM stuck_items WHERE expires_at > now()
+        UNION ALL {late_indexes.STUCK_BUILD}) AS items
+ ORDER BY job, since, item
+""")  # noqa: S608  the piece is a constant
 _DELETE_EXPIRED: Final = SqlStatement("DELETE FROM stuck_items WHERE expires_at <= now()")
 
 
@@ -49,7 +52,8 @@ class PostgresStuckItems(SqlStore):
 
     @returns_deferred
     async def summarize(self) -> list[StuckWork]:
-        return [make_value(StuckWork, row) for row in await self._database.fetch(_SUMMARY)]
+        rows = await self._database.fetch(_SUMMARY, {"wait_max": late_indexes.BUILD_WAIT_MAX})
+        return [make_value(StuckWork, row) for row in rows]
 
     @returns_deferred
     async def delete_expired(self) -> None:

@@ -19,6 +19,7 @@ from twisted.logger import Logger
 from sora.storage.postgres.connection.adapter import DatabaseConnection
 from sora.storage.postgres.connection.database_client import DatabaseClient
 from sora.storage.postgres.connection.failures import translate_error
+from sora.storage.postgres.connection.hosts import APPLICATION
 from sora.storage.postgres.connection.opening import ConnectionOpener
 
 log = Logger()
@@ -38,6 +39,20 @@ LATE_INDEXES: Final = (
 )
 BUILD_LOCK: Final = 0x736F7269
 """The key of the advisory lock: "sori" in ASCII. It is not that of the migration, so that other nodes can start."""
+BUILD_WAIT_MAX: Final = 10.0
+"""Seconds for which a build may wait for the transaction of another program until it counts as stuck."""
+STUCK_BUILD: Final = f"""
+SELECT 'indexes', 'the update of the indexes', wait.waitstart,
+       'it waits until the transaction of PostgreSQL''s process ' || string_agg(other.pid::text, ' and ') || ' ends'
+  FROM pg_locks AS build
+  JOIN pg_locks AS wait ON wait.pid = build.pid AND wait.waitstart < now() - %(wait_max)s * interval '1 s'
+ CROSS JOIN unnest(pg_blocking_pids(wait.pid)) AS blocker
+  JOIN pg_stat_activity AS other ON other.pid = blocker AND other.application_name !~ '^{APPLICATION}( |$)'
+ WHERE build.locktype = 'advisory' AND build.objid = {BUILD_LOCK} AND build.granted
+   AND build.database = (SELECT oid FROM pg_database WHERE datname = current_database())
+ GROUP BY wait.waitstart
+"""  # noqa: S608  the pieces are constants
+"""The stuck item of such a build. sora's own transactions, as that of a backup, end by themselves."""
 _READ_VALIDITY: Final = """
 SELECT name, indisvalid FROM unnest(%(names)s::text[]) AS name JOIN pg_index ON indexrelid = to_regclass(name)
 """
