@@ -6,7 +6,7 @@ of a lock, or that the protocol is switched off.
 
 import math
 from collections.abc import Awaitable, Callable
-from typing import Final
+from typing import Any, Final
 
 import attrs
 from twisted.internet.interfaces import IReactorTime
@@ -17,7 +17,7 @@ from sora.auth.cache import CachedLogin
 from sora.auth.claims import SignInClaim
 from sora.auth.hashing_pool import HashingPriority
 from sora.auth.throttle import SignInThrottle, ThrottleFact, ThrottleRules
-from sora.core.errors import AccountLocked, AuthenticationFailed, Busy, ProtocolOff
+from sora.core.errors import AccountLocked, AuthenticationFailed, Busy, SignInBarred
 from sora.observe import metrics, storage_metrics
 
 REFUSAL_TEXT: Final = "the name or the password is wrong"
@@ -46,12 +46,15 @@ class SignInRefused:
     """Why a sign-in is refused, for the log."""
 
     reason: str
-    lock_notice: str = ""
-    """The answer to a locked person whose credentials are right."""
+    notice: SignInBarred | None = None
+    """The answer if the credentials are right, but the account is locked or the protocol is off."""
     is_master_verified: bool = False
     """Whether a master's password is right, and only the account that it wants cannot be opened."""
-    is_protocol_off: bool = False
-    """Whether the credentials are right, and only the protocol is switched off. The client is told the reason."""
+
+
+def bar_sign_in(notice: SignInBarred) -> SignInRefused:
+    """Return the refusal of right credentials, whose reason the client and the log both get."""
+    return SignInRefused(str(notice), notice)
 
 
 class SignInReception:
@@ -84,35 +87,32 @@ class SignInReception:
             verdict = SignInRefused(
                 verdict.reason if isinstance(verdict, SignInRefused) else "blocked during the check"
             )
-        if isinstance(verdict, SignInRefused) and verdict.is_protocol_off:
-            # A device that keeps trying must not get its network blocked, so the line is not the one for fail2ban.
-            self.log.info(
-                "{why}; name {name}, peer {peer}",
-                event="protocol-off",
-                why=verdict.reason,
-                name=_make_printable(str(claim)),
-                peer=peer or "local",
-            )
-            raise ProtocolOff(verdict.reason)
         if isinstance(verdict, SignInRefused):
-            # The devices of a locked office must not get its network blocked, and a closed account must not delay a
-            # master's work in the others.
-            if not (verdict.lock_notice or verdict.is_master_verified):
-                self.count_failure(attempt)
-            self.log.info(
-                "sign-in refused: {why}; name {name}, peer {peer}, {protocol} {mechanism}",
-                event="sign-in-refused",
-                why=verdict.reason,
-                name=_make_printable(str(claim)),
-                peer=peer or "local",
-                protocol=attempt.protocol,
-                mechanism=attempt.mechanism,
-            )
-            metrics.LOGIN_REFUSED.inc()
-            raise AccountLocked(verdict.lock_notice) if verdict.lock_notice else _make_refusal(text)
+            self._record_refusal(attempt, verdict)
+            raise verdict.notice or _make_refusal(text)
         metrics.LOGIN_OK.inc()
         throttle.record_success(claim.throttled_name, peer, attempt.rules)
         return verdict
+
+    def _record_refusal(self, attempt: SignInAttempt, refusal: SignInRefused) -> None:
+        metrics.LOGIN_REFUSED.inc()
+        fields: dict[str, Any] = {"why": refusal.reason, "name": _make_printable(str(attempt.claim))}
+        fields |= {"peer": attempt.peer or "local", "protocol": attempt.protocol, "mechanism": attempt.mechanism}
+        if refusal.notice is not None:
+            # Devices that keep trying must not get their network blocked, so neither line is the one for fail2ban.
+            if isinstance(refusal.notice, AccountLocked):
+                self.log.info("{why}; name {name}, peer {peer}", event="account-locked", **fields)
+            else:
+                self.log.info("{why}; name {name}, peer {peer}", event="protocol-off", **fields)
+            return
+        # A closed account must not delay a master's work in the others.
+        if not refusal.is_master_verified:
+            self.count_failure(attempt)
+        self.log.info(
+            "sign-in refused: {why}; name {name}, peer {peer}, {protocol} {mechanism}",
+            event="sign-in-refused",
+            **fields,
+        )
 
     def count_failure(self, attempt: SignInAttempt) -> None:
         """Count a failed attempt, and log the blocks that it causes."""

@@ -306,6 +306,35 @@ class ClientActivityTests(OperatedCase):
         self.assertRegex(log, r"APPEND: NO TOOBIG")
         self.assertEqual(re.findall(r"(?m)^\S+ error.*", log), [])
 
+    def assert_told_and_not_counted(self, codes: dict[str, str], notice: str, event: str) -> None:
+        """Sign in often with the right password, also through the proxy. `notice` has a place for the protocol."""
+        for node in (self.back, self.front):
+            for protocol, code in codes.items():
+                text = notice.format(protocol)
+                for _ in range(8):
+                    with closing(self.connect(protocol, node)) as client:
+                        if protocol == "imap":
+                            self.assertEqual(client.ask(f'a LOGIN "{BOB}" "{PASSWORD}"'), f"* NO [ALERT] {text}")
+                            answer = client.read_line().decode().strip()
+                        else:
+                            answer = self.sign_in(client, protocol).replace('"', "")
+                    self.assertEqual(answer, f"{code} {text}")
+            self.wait_for_line(f"event={event}", node)
+            self.assertNotIn("sign-in refused", node.log.read_text())
+            self.assertNotIn(BOB, node.run_command("throttle list"))
+
+    @in_thread
+    def test_lock_is_told_to_the_right_password_and_is_no_failed_sign_in(self) -> None:
+        self.run_command("organisations set example.org --status locked --contact billing@example.net")
+        for node in (self.back, self.front):
+            node.wait_for(lambda: "locked" in self.sign_in(self.connect("pop3", node), "pop3"), "the lock")  # noqa: B023
+        codes = {"imap": "a NO [AUTHENTICATIONFAILED]", "pop3": "-ERR [AUTH]", "managesieve": "NO"}
+        self.assert_told_and_not_counted(codes, "this account is locked: ask billing@example.net", "account-locked")
+        answer = self.connect("imap", self.front).ask(f"a LOGIN {BOB} wrong")
+        self.assertEqual(answer, "a NO [AUTHENTICATIONFAILED] the name or the password is wrong")
+        for node in (self.back, self.front):
+            self.wait_for_line("sign-in refused", node)
+
     @in_thread
     def test_protocol_that_is_off_ends_its_connections_and_is_no_failed_sign_in(self) -> None:
         self.run_command("masters add helper --password-stdin")
@@ -328,14 +357,7 @@ class ClientActivityTests(OperatedCase):
             self.back.wait_for(lambda: not socket.is_answered(), "the end of the WebSocket")
         self.back.wait_for(lambda: request(self.web, "GET", "/jmap/session", bearer)[0] >= 401, "the session's end")
         codes = {"imap": "a NO [CONTACTADMIN]", "pop3": "-ERR [SYS/PERM]", "managesieve": "NO (CONTACTADMIN)"}
-        for node in (self.back, self.front):
-            for protocol, code in codes.items():
-                for _ in range(8):
-                    with closing(self.connect(protocol, node)) as client:
-                        answer = self.sign_in(client, protocol).replace('"', "")
-                    self.assertEqual(answer, f"{code} {protocol} is switched off for this account")
-            self.assertNotIn("sign-in refused", node.log.read_text())
-            self.assertNotIn(BOB, node.run_command("throttle list"))
+        self.assert_told_and_not_counted(codes, "{} is switched off for this account", "protocol-off")
         status, problem, _ = request(self.web, "GET", "/.well-known/jmap", make_basic_header(BOB, PASSWORD))
         self.assertEqual((status, problem["code"]), (403, "ProtocolOff"))
         self.assertIn("AUTHENTICATIONFAILED", self.sign_in(self.connect("imap"), "imap", BOB, "a wrong password"))

@@ -30,6 +30,7 @@ _ERROR_CODES: Final[dict[type[BaseException], tuple[bytes, bytes]]] = {
     errors.AccountMoved: (b"NO", b"UNAVAILABLE"),
     errors.Temporary: (b"NO", b"UNAVAILABLE"),
     errors.Corrupt: (b"NO", b"CORRUPTION"),
+    errors.SignInBarred: (b"NO", b"AUTHENTICATIONFAILED"),
     errors.AccountLocked: (b"NO", b"AUTHENTICATIONFAILED"),
     errors.ProtocolOff: (b"NO", b"CONTACTADMIN"),
     errors.AuthenticationFailed: (b"NO", b"AUTHENTICATIONFAILED"),
@@ -113,7 +114,9 @@ def format_refusal(event: framer.ImapCommandRefused, *, stores_messages: bool) -
 
 
 def format_error(tag: bytes, error: BaseException, *, stores_messages: bool = False) -> bytes:
-    """Return the tagged answer to an error."""
+    """Return the answer to an error, which ends with the tagged line."""
     condition, code = find_condition_and_code(error, stores_messages=stores_messages)
     text = str(error) if isinstance(error, errors.SoraError) else "internal error"
-    return responses.status_response(tag, condition, text or "failed", code=code)
+    # Thunderbird shows the text of a refused sign-in only in an untagged ALERT. Proxies decide by the tagged code.
+    alert = responses.untagged_no(text, code=b"ALERT") if isinstance(error, errors.SignInBarred) else b""
+    return alert + responses.status_response(tag, condition, text or "failed", code=code)

@@ -11,9 +11,9 @@ from twisted.internet.interfaces import IHalfCloseableProtocol
 from zope.interface import implementer
 
 from sora.auth.login import SignedIn
-from sora.auth.sign_in_reception import SignInRefused
+from sora.auth.sign_in_reception import SignInRefused, bar_sign_in
 from sora.core import limits
-from sora.core.errors import AccountLocked, AuthenticationFailed, Impossible
+from sora.core.errors import AuthenticationFailed, Impossible, SignInBarred
 from sora.core.origin import UNKNOWN_ORIGIN, ForwardedOrigin
 from sora.net.client_connection import SIGNED_OUT_TEXT, ClientConnection
 from sora.net.connection_limits import CloseReason, ConnectionLimits
@@ -199,8 +199,8 @@ class ProxyConnection[E](ClientConnection[E]):
         async def verify(user: str) -> SignInRefused | None:
             try:
                 link, is_welcome = await self._reach_account(user, credentials, ask)
-            except AccountLocked as error:
-                return SignInRefused("the account is locked", str(error))
+            except SignInBarred as notice:
+                return bar_sign_in(notice)
             except AuthenticationFailed:
                 return SignInRefused("the lookup refuses")
             if is_welcome:
