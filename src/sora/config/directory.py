@@ -97,7 +97,7 @@ class LdapSection:
     urls: tuple[str, ...] = setting(
         list_of(_URL),
         (),
-        "Servers with the same data. The next is used if one fails.",
+        "Servers with the same data. The next is used if one fails. A frozen one hides its name's other addresses.",
         example=["ldaps://ldap1"],
         shared=False,
     )

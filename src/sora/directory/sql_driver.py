@@ -2,8 +2,12 @@
 
 import math
 import os
+import socket
 import ssl
-from collections.abc import Sequence
+from collections import deque
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from threading import Timer
 from typing import Any, Final
 from urllib.parse import unquote
 
@@ -29,6 +33,8 @@ class SqlDirectoryConnection:
         self._domains = section.domains
         self._timeout = section.timeout
         self._connection: Any = None
+        self._hosts = deque(settings.hosts)
+        """The host in use comes first."""
         self._has_groups = False
         self.server = ", ".join(settings.hosts)
 
@@ -82,14 +88,34 @@ class SqlDirectoryConnection:
             try:
                 if is_new:
                     self._connect()
-                with self._connection, self._connection.cursor() as cursor:
-                    cursor.execute(statement, {"addresses": list(filter(self._can_encode, addresses)), "id": id})
+                with self._connection.cursor() as cursor:
+                    values = {"addresses": list(filter(self._can_encode, addresses)), "id": id}
+                    with self._limit_silence(seconds + self._timeout / 2), self._connection:
+                        cursor.execute(statement, values)
                     return [self._make_person(*row) for row in cursor]
             except psycopg2.Error as error:
                 self.close()
                 if is_new or isinstance(error, psycopg2.errors.QueryCanceled):
                     reason = str(error).strip().partition("\n")[0]
                     raise DirectoryUnavailable(f"{self.server}: {reason}") from None
+
+    @contextmanager
+    def _limit_silence(self, seconds: float) -> Iterator[None]:
+        """End the connection if a block takes too long. A frozen server ends no statement, and its host answers TCP."""
+        with socket.socket(fileno=os.dup(self._connection.fileno())) as copy:
+
+            def give_up() -> None:
+                self._hosts.rotate(-1)
+                with suppress(OSError):
+                    copy.shutdown(socket.SHUT_RDWR)
+
+            timer = Timer(seconds, give_up)
+            timer.start()
+            try:
+                yield
+            finally:
+                timer.cancel()
+                timer.join()
 
     def _can_encode(self, text: str) -> bool:
         """Return whether the database's encoding has all characters of a text. Others would make the query fail."""
@@ -99,10 +125,21 @@ class SqlDirectoryConnection:
         return text.encode(codec, "ignore").decode(codec) == text
 
     def _connect(self) -> None:
+        """Connect to the first host that answers. libpq gives up at a load balancer that accepts and then closes."""
+        failures = []
+        for _ in range(len(self._hosts)):
+            try:
+                return self._connect_to_host(self._hosts[0])
+            except psycopg2.OperationalError as error:
+                failures.append(error)
+                self._hosts.rotate(-1)
+        raise failures[0]
+
+    def _connect_to_host(self, host: str) -> None:
         settings = self._settings
         uses_tls = not all(map(is_local_host, settings.hosts)) if settings.tls is None else settings.tls
         self._connection = psycopg2.connect(
-            host=",".join(settings.hosts),
+            host=host,
             port=settings.port,
             dbname=settings.name,
             user=settings.user,

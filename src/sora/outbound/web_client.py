@@ -1,10 +1,12 @@
 """Requests to other HTTP servers, whose answers are read up to a limit and never decompressed."""
 
+import math
 from collections.abc import Callable
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
 from functools import lru_cache, partial
 from io import BytesIO
+from itertools import count
 from ssl import SSLContext
 from threading import Lock, Thread
 from types import SimpleNamespace
@@ -15,8 +17,8 @@ from hyperlink import EncodedURL
 from treq.client import HTTPClient
 from twisted.internet._resolver import GAIResolver
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.endpoints import HostnameEndpoint
-from twisted.internet.interfaces import IReactorPluggableNameResolver
+from twisted.internet.error import ConnectionClosed
+from twisted.internet.interfaces import IHandshakeListener
 from twisted.internet.protocol import Protocol, connectionDone
 from twisted.python.failure import Failure
 from twisted.web._newclient import HTTP11ClientProtocol, HTTPClientParser
@@ -34,8 +36,9 @@ from twisted.web.http_headers import Headers
 from twisted.web.iweb import IAgentEndpointFactory
 from zope.interface import implementer
 
-from sora.aio import Reactor
-from sora.outbound.tls_client import LeanEndpoint, TlsClient
+from sora.aio import Reactor, returns_deferred, timeout
+from sora.outbound.host_endpoint import HostEndpoint, ReactorWithResolver
+from sora.outbound.tls_client import LeanEndpoint, SingleProtocolFactory, TlsClient
 
 _OVERHEAD_MAX: Final = 131_072
 """Octets of an answer that are not its body: status lines, header, sizes of chunks."""
@@ -137,24 +140,67 @@ class _SharedLookupResolver:
             self._waiting.setdefault(question, []).append(on_result)
 
 
-@implementer(IReactorPluggableNameResolver)
-class _ReactorWithOwnLookups:
-    """A reactor with another resolver."""
-
-    def __init__(self, reactor: Any) -> None:
-        self._reactor = reactor
-        self.nameResolver = _SharedLookupResolver(reactor)
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._reactor, name)
-
-
 def separate_lookups(reactor: Reactor) -> Reactor:
     """Return a reactor that looks up host names outside the pool of threads, which deliveries need.
 
     A lookup cannot be cancelled, and a silent name server keeps its thread for many seconds.
     """
-    return cast(Reactor, _ReactorWithOwnLookups(reactor))
+    return cast(Reactor, ReactorWithResolver(reactor, _SharedLookupResolver(reactor)))
+
+
+@implementer(IHandshakeListener)
+class _TlsHandshake(Protocol):
+    """Holds a connection until its handshake has ended, so that no request is handed to a server that is frozen."""
+
+    transport: Any
+
+    def __init__(self) -> None:
+        self.done: Deferred[None] = Deferred(lambda _: self.transport.abortConnection())
+
+    def handshakeCompleted(self) -> None:  # noqa: N802  Twisted's name
+        self.done.callback(None)
+
+    def connectionLost(self, reason: Failure = connectionDone) -> None:
+        if not self.done.called:
+            self.done.errback(reason)
+
+
+@attrs.frozen
+class _WebEndpoint:
+    """Connects to a server of HTTP, and with TLS to the first of its addresses that completes a handshake."""
+
+    _host: HostEndpoint
+    _reactor: Reactor
+    _tls_client: TlsClient | None
+    _handshake_timeout: float
+    """It applies only while another address is left."""
+
+    @returns_deferred
+    async def connect(self, factory: Any) -> Any:
+        if self._tls_client is None:
+            protocol = await self._host.connect(factory)
+        else:
+            transport = await self._shake_hands()
+            protocol = transport.protocol = factory.buildProtocol(transport.getPeer())
+            protocol.makeConnection(transport)
+        protocol.host_endpoint = self._host
+        return protocol
+
+    async def _shake_hands(self) -> Any:
+        """Return the transport of a completed handshake."""
+        for number in count(1):
+            handshake = _TlsHandshake()
+            await LeanEndpoint(self._host, self._reactor, self._tls_client).connect(SingleProtocolFactory(handshake))
+            is_last = number >= self._host.address_count
+            try:
+                await timeout(handshake.done, math.inf if is_last else self._handshake_timeout, self._reactor, OSError)
+            except OSError, ConnectionClosed:
+                self._host.avoid_peer(handshake.transport)
+                if is_last:
+                    raise
+            else:
+                return handshake.transport
+        return None
 
 
 @implementer(IAgentEndpointFactory)
@@ -172,10 +218,10 @@ class WebEndpoints:
         return self._find_endpoint(uri.scheme, uri.host.decode(), uri.port)
 
     def _make_endpoint(self, scheme: bytes, host: str, port: int) -> Any:
-        endpoint = HostnameEndpoint(self._reactor, host, port, timeout=self._connect_timeout)
-        if scheme == b"http":
-            return endpoint
-        return LeanEndpoint(endpoint, self._reactor, TlsClient(host, self._context))
+        endpoint = HostEndpoint(self._reactor, host, port, self._connect_timeout)
+        tls_client = None if scheme == b"http" else TlsClient(host, self._context)
+        # A request may have no more time than its connection, and needs some for the next address.
+        return _WebEndpoint(endpoint, self._reactor, tls_client, self._connect_timeout / 2)
 
 
 StatusListener = Callable[[int, float | None], None]
@@ -197,6 +243,8 @@ class _LimitedClientProtocol(HTTP11ClientProtocol):
     """
 
     transport: Any
+    host_endpoint: HostEndpoint | None = None
+    """It is told of a request that gets no answer."""
 
     def __init__(self, body_max: int, keep: Callable[[HTTP11ClientProtocol], None]) -> None:
         """`keep` returns the connection to its pool."""
@@ -217,7 +265,7 @@ class _LimitedClientProtocol(HTTP11ClientProtocol):
             self._parser.lineReceived = self._receive_head_line  # type: ignore[method-assign]
         if self._transportProxy is not None:
             self._transportProxy.stopProducing = self.transport.abortConnection  # type: ignore[method-assign]
-        return answered.addCallbacks(self._allow_body, self._mark_stale)
+        return answered.addCallbacks(self._allow_body, self._handle_missing_answer)
 
     def _receive_head_line(self, line: bytes) -> bool:
         """Pass a line to the parser, and return whether that must stop reading."""
@@ -241,10 +289,12 @@ class _LimitedClientProtocol(HTTP11ClientProtocol):
         self._octets_allowed += self._body_max
         return response
 
-    def _mark_stale(self, failure: Failure) -> Failure:
+    def _handle_missing_answer(self, failure: Failure) -> Failure:
         error = failure.value
         if self._has_served and isinstance(error, ResponseNeverReceived) and not error.reasons[0].check(CancelledError):
             raise StaleConnection(error.reasons)  # type: ignore[no-untyped-call]
+        if self.host_endpoint is not None:
+            self.host_endpoint.avoid_peer(self.transport)
         return failure
 
     def _keep_if_reusable(self, _: object) -> None:

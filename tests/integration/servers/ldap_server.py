@@ -1,4 +1,4 @@
-"""An OpenLDAP server for tests, on loopback, with a certificate for 127.0.0.1."""
+"""An OpenLDAP server for tests, on loopback, with a certificate for 127.0.0.1 and the names in outside.test."""
 
 import atexit
 import shutil
@@ -56,7 +56,7 @@ class Slapd:
         subprocess.run(
             [
                 *("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"),
-                *("-subj", "/CN=ldap", "-addext", "subjectAltName=IP:127.0.0.1"),
+                *("-subj", "/CN=ldap", "-addext", "subjectAltName=IP:127.0.0.1,DNS:*.outside.test"),
                 *("-keyout", str(folder / "key.pem"), "-out", str(self.certificate)),
             ],
             check=True,
@@ -69,7 +69,8 @@ class Slapd:
             # Another process may take the port first.
             if process is None or process.poll() is not None:
                 self.url = f"ldap://127.0.0.1:{find_free_port()}"
-                command = [str(SLAPD), "-d", "0", "-f", str(folder / "slapd.conf"), "-h", self.url]
+                self.tls_url = f"ldaps://127.0.0.1:{find_free_port()}"
+                command = [str(SLAPD), "-d", "0", "-f", str(folder / "slapd.conf"), "-h", f"{self.url} {self.tls_url}"]
                 process = subprocess.Popen(command, stderr=subprocess.DEVNULL)
                 atexit.register(process.wait)
                 atexit.register(process.kill)
