@@ -58,6 +58,8 @@ class FolderTreeTests(FolderTests):
 
     def tick_following(self, user: WebmailUser) -> None:
         user.wait_for_text("Share like the new parent")
+        # The box stands beside its text, and not above it.
+        self.assertEqual(user.browser.run("getComputedStyle(document.querySelector('dialog .choice')).display"), "flex")
         user.browser.run("document.querySelector('dialog [name=follow]').click()")
 
     def confirm(self, user: WebmailUser, question: str) -> None:
