@@ -12,7 +12,8 @@ from contextlib import asynccontextmanager, suppress
 from datetime import UTC, datetime, timedelta
 from http import HTTPStatus
 from itertools import batched
-from typing import Final
+from typing import TYPE_CHECKING, Final
+from weakref import WeakValueDictionary
 
 import attrs
 
@@ -38,12 +39,16 @@ from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
 from sora.storage.interfaces.model import RUN_PREFIX, Actor, FetchWant, FlagChange, MailboxByName, MailboxRow
 from sora.storage.interfaces.recovery import ExpungedChoice
 
+if TYPE_CHECKING:
+    from twisted.internet.defer import DeferredLock
+
 OPERATIONS = OperationList()
 
 _AT_ONCE: Final = 1_000
 """Messages in one transaction, which locks their mailboxes."""
 _SENDERS_SHOWN: Final = 10
 _MAILBOX_HELP: Final = r"by its name or by its special use, such as \Trash."
+_RUN_LOCKS: Final[WeakValueDictionary[str, DeferredLock]] = WeakValueDictionary()
 
 
 def _make_id_kind(pattern: str, example: str) -> RequestValueKind:
@@ -253,6 +258,13 @@ class _Progress:
         return FinishedRun(self._run, self._count)
 
 
+def _lock_run(run: str) -> DeferredLock:
+    """Return the lock by which an undo waits for its run, which goes on when its command is interrupted."""
+    from twisted.internet.defer import DeferredLock
+
+    return _RUN_LOCKS.setdefault(run, DeferredLock())
+
+
 def _refuse_body(request: OperationRequest) -> OperationRequest:
     """Raise `RequestProblem` for a body. Conditions there would be ignored, and the run would take all messages."""
     if request.body.strip() not in (b"", b"{}"):
@@ -265,17 +277,18 @@ def _refuse_body(request: OperationRequest) -> OperationRequest:
 )
 async def move_chosen_messages(caller: AdministrationCaller, command: MoveChosen) -> FinishedRun:
     """Move the messages of a mailbox that meet some conditions. If it is interrupted, it can be repeated."""
-    async with _select_messages(caller, command, command.preview) as selection:
-        account, into = selection.owner.account, await _name_target(caller, selection, command.into)
-    progress, services = _Progress(caller, command.run or make_run_id()), caller.services
-    if selection.uids:
-        with suppress(MailboxExists):
-            await create_and_subscribe(services.mailboxes, account, NewMailboxFields(name=into))
-    for uids in batched(selection.uids, _AT_ONCE, strict=False):
-        moved = await services.store.messages.move(
-            selection.mailbox.id, uids, MailboxByName(account, into), progress.actor
-        )
-        progress.add(len(moved.source_uids))
+    async with _lock_run(run := command.run or make_run_id()):
+        async with _select_messages(caller, command, command.preview) as selection:
+            account, into = selection.owner.account, await _name_target(caller, selection, command.into)
+        progress, services = _Progress(caller, run), caller.services
+        if selection.uids:
+            with suppress(MailboxExists):
+                await create_and_subscribe(services.mailboxes, account, NewMailboxFields(name=into))
+        for uids in batched(selection.uids, _AT_ONCE, strict=False):
+            moved = await services.store.messages.move(
+                selection.mailbox.id, uids, MailboxByName(account, into), progress.actor
+            )
+            progress.add(len(moved.source_uids))
     return progress.finish()
 
 
@@ -284,9 +297,9 @@ async def move_chosen_messages(caller: AdministrationCaller, command: MoveChosen
 )
 async def delete_chosen_messages(caller: AdministrationCaller, command: DeleteChosen) -> FinishedRun:
     """Delete the messages of a mailbox that meet some conditions, as its user would. It can be repeated."""
-    messages = caller.services.store.messages
-    async with _select_messages(caller, command, command.preview) as selection:
-        progress, mailbox = _Progress(caller, command.run or make_run_id()), selection.mailbox.id
+    messages, run = caller.services.store.messages, command.run or make_run_id()
+    async with _lock_run(run), _select_messages(caller, command, command.preview) as selection:
+        progress, mailbox = _Progress(caller, run), selection.mailbox.id
 
         async def remove(uids: Sequence[int]) -> None:
             for batch in batched(uids, _AT_ONCE, strict=False):
@@ -318,10 +331,11 @@ async def undo_run(caller: AdministrationCaller, command: UndoRun) -> FinishedRu
     # With the run's own id, a second call would take these moves for those of the run.
     progress, recovery = _Progress(caller, command.run, f"{command.run}-undone"), MailRecovery(store)
     since = caller.current_time - timedelta(seconds=caller.services.cleanup.grace_period)
-    for moved in await store.recoveries.list_moved_messages(account, command.run, since):
-        home, _, _ = await recovery.find_former_place(account, moved.source, moved.source_name)
-        for uids in batched(moved.uids, _AT_ONCE, strict=False):
-            progress.add(len((await store.messages.move(moved.target, uids, home.id, progress.actor)).source_uids))
-    async for part in recovery.restore(account, ExpungedChoice(removal=command.run, since=since)):
-        progress.add(part.messages)
+    async with _lock_run(command.run):
+        for moved in await store.recoveries.list_moved_messages(account, command.run, since):
+            home, _, _ = await recovery.find_former_place(account, moved.source, moved.source_name)
+            for uids in batched(moved.uids, _AT_ONCE, strict=False):
+                progress.add(len((await store.messages.move(moved.target, uids, home.id, progress.actor)).source_uids))
+        async for part in recovery.restore(account, ExpungedChoice(removal=command.run, since=since)):
+            progress.add(part.messages)
     return progress.finish()

@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import urlencode
 
-from twisted.internet.defer import fail
+from twisted.internet.defer import Deferred, fail
 
 from sora.administration.operations import tidying
 from sora.core import flags
@@ -17,6 +17,7 @@ from tests.unit.servers.admin_api.removal_case import ANN, BOB, BOSS, TEAM, USER
 
 DAY = 86_400
 SHOP = "shop@firm.example"
+RUN = "run-0123456789ab"
 
 
 class TidyingCase(RemovalCase):
@@ -155,7 +156,7 @@ class AccessTests(TidyingCase):
     def test_interrupted_run_has_one_record_with_its_count_and_can_be_repeated_and_undone(self) -> None:
         self.patch(tidying, "_AT_ONCE", 2)
         self.receive(*"abcde")
-        messages, run = self.store.messages, {"run": "run-0123456789ab"}
+        messages, run = self.store.messages, {"run": RUN}
         attempts = [messages.remove, lambda *_: fail(DatabaseUnavailable("gone"))]
         interruption = self.patch(
             messages, "remove", lambda mailbox, uids, actor: attempts[uids[0] > 1](mailbox, uids, actor)
@@ -173,6 +174,33 @@ class AccessTests(TidyingCase):
 
 
 class UndoTests(TidyingCase):
+    def check_undo_during_run(self, method: str, path: str) -> None:
+        """Undo a run while a method of the store is at its second batch."""
+        self.patch(tidying, "_AT_ONCE", 2)
+        self.receive(*"abc")
+        pause, change = Deferred[None](), getattr(self.store.messages, method)
+
+        def change_late(mailbox: int, uids: tuple[int, ...], *more: Any) -> Any:
+            if tuple(uids) == (3,) and not pause.called:
+                return pause.addCallback(lambda _: change(mailbox, uids, *more))
+            return change(mailbox, uids, *more)
+
+        self.patch(self.store.messages, method, change_late)
+        for one in (path, f"/accounts/{ANN}/runs/{RUN}/undo"):
+            protocol, transport = self.connect()
+            protocol.dataReceived(self.request("POST", f"/api/v1{one}", None))
+            self.clock.advance(1)
+        pause.callback(None)
+        self.clock.advance(1)
+        self.assertIn(b'"messages":3', transport.value())
+        self.assertEqual(self.list_subjects(), {"INBOX": ["a", "b", "c"]})
+
+    def test_undo_waits_for_a_deletion_that_still_runs(self) -> None:
+        self.check_undo_during_run("remove", self.make_path("delete", run=RUN))
+
+    def test_undo_waits_for_a_move_that_still_runs(self) -> None:
+        self.check_undo_during_run("move", self.make_path("move", into="Old", run=RUN))
+
     def test_undo_of_a_move_takes_only_what_is_still_there_and_only_once(self) -> None:
         self.receive("stays", "filed", "deleted", "copied")
         done, messages = self.start(into="Flood"), self.store.messages
