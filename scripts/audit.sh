@@ -1,6 +1,7 @@
 #!/bin/sh
 # Usage: audit.sh PYTHON
-# Checks the libraries of the Debian package. Exit code 1: one has a known vulnerability; 75: nothing is known.
+# Checks the libraries of the Debian package. Exit code 1: one has a known vulnerability, or the support of OpenSSL
+# ends soon; 75: nothing is known.
 tools=build/audit-tools
 report=$tools/report.txt
 
@@ -18,6 +19,7 @@ rm -rf "$tools/cache"
 if "$tools/bin/python" -m pip_audit --strict --disable-pip --progress-spinner off --cache-dir "$tools/cache" \
   --requirement requirements/run.txt --requirement requirements/txpostgres.txt > "$report" 2>&1; then
   cat "$report"
+  "$tools/bin/python" -B -c 'from scripts.fetch_python import check_support; check_support()'
 elif grep -q '^Found [0-9]* known vulnerabilit' "$report"; then
   cat "$report"
   echo "SECURITY.md says how to build a package with corrected libraries."

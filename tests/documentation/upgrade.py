@@ -103,6 +103,11 @@ def try_firms_servers(host: CleanDebian, title: str, python: str = "/usr/lib/sor
     run_step(host, f"LDAPS and the relay are trusted {title}", f"{SCENES}; try_firms_servers {python}")
 
 
+def try_own_runtime(host: CleanDebian) -> str:
+    """Check which OpenSSL serves and what updates it, and that root's variables for Python have no effect."""
+    return host.run(f"cd /root/sora\n{SCENES}; try_own_runtime", downloads=True)
+
+
 def upgrade_debian(host: CleanDebian, codename: str) -> None:
     """Follow the guide to the next Debian, while sora runs."""
     _, rebuild = list_own_blocks(UPGRADE_PAGE)
@@ -143,6 +148,7 @@ def main() -> None:
             else:
                 set_up_previous_release(host, list_own_blocks(HOST_PAGE)[0].text, build)
                 upgrade_and_roll_back(host, install)
+                try_own_runtime(host)
             run_step(host, "the firm's servers start", f"{SCENES}; start_firms_servers")
             try_firms_servers(host, "after the upgrade", *["/opt/sora/bin/python"] * options.pip)
             if options.next_debian:

@@ -44,3 +44,20 @@ letter = OutgoingLetter("", "dora@example.org", b"Subject: trust\r\n\r\n")
 task.react(lambda reactor: make_carrier(relay, "mail.example.org", reactor).send(letter))
 END
 }
+
+# From Debian 13 on, the server runs on Debian's OpenSSL, and an update of that restarts it.
+try_own_runtime() {
+    mkdir -p /srv/modules && echo 'raise SystemExit(1)' > /srv/modules/email.py
+    PYTHONPATH=/srv/modules PYTHONHOME=/usr sora-admin version --details
+    local pid own=0
+    pid=$(systemctl show --property=MainPID --value sora)
+    grep -q /usr/lib/sora/python/lib/libssl "/proc/$pid/maps" || own=$?
+    if grep -qx 'VERSION_ID="12"' /etc/os-release; then
+        test $own = 0
+    else
+        test $own = 1
+        apt-get install -y --reinstall libssl3t64
+        test "$(systemctl show --property=MainPID --value sora)" != "$pid"
+    fi
+    sora-admin health
+}

@@ -46,7 +46,7 @@ class PostinstTests(unittest.SynchronousTestCase):
         (folder := self.folder / f"postgresql/{major}/bin").mkdir(parents=True)
         (folder / "postgres").touch()
 
-    def run_postinst(self, action: str, **variables: str) -> tuple[int, str]:
+    def run_postinst(self, action: str, changed: str = "/usr/lib/postgresql", **variables: str) -> tuple[int, str]:
         """Return the exit status, and the script's calls and output."""
         script = POSTINST.read_text().replace("/usr/lib/sora/", "./").replace("/run/systemd/system", "run")
         script = script.replace("/etc/sora", "./sora").replace("/usr/lib/postgresql/", "postgresql/")
@@ -59,7 +59,7 @@ class PostinstTests(unittest.SynchronousTestCase):
             "CHECK_STATUS": "0",
         }
         (self.folder / "calls").write_text("")
-        command = ["sh", "-c", script, "postinst", action]
+        command = ["sh", "-c", script, "postinst", action, changed]
         done = subprocess.run(
             command, cwd=self.folder, env=environment | variables, capture_output=True, text=True, check=False
         )
@@ -97,6 +97,16 @@ class PostinstTests(unittest.SynchronousTestCase):
         self.install_postgresql(17)
         status, calls = self.run_postinst("triggered")
         self.assertEqual((status, RESTART in calls, "Its next start converts" in calls), (0, False, True))
+
+    def test_update_of_openssl_restarts_a_running_server_unless_it_would_convert_or_be_refused(self) -> None:
+        changed = "/usr/lib/x86_64-linux-gnu/libssl.so.3"
+        self.assertIn(RESTART, self.run_postinst("triggered", changed)[1])
+        self.assertNotIn(RESTART, self.run_postinst("triggered", changed, IS_OFF="1")[1])
+        self.install_postgresql(17)
+        self.assertIn(RESTART, self.run_postinst("triggered", changed, POSTGRES="")[1])
+        for variables in ({}, {"POSTGRES": "", "CHECK_STATUS": "2"}):
+            status, calls = self.run_postinst("triggered", changed, **variables)
+            self.assertEqual((status, RESTART in calls, "sora was not restarted" in calls), (0, False, True))
 
     def test_debian_postinst_recompiles_the_python_modules_after_an_aborted_upgrade(self) -> None:
         _, calls = self.run_postinst("abort-upgrade")
@@ -170,6 +180,19 @@ class PostrmTests(unittest.SynchronousTestCase):
 class PackagedFileTests(unittest.SynchronousTestCase):
     def test_package_is_content_with_any_mail_server(self) -> None:
         self.assertIn("\nRecommends: postfix | mail-transport-agent\n", (DEBIAN / "control").read_text())
+
+    def test_each_library_in_the_wheel_of_psycopg2_gets_a_licence_or_stops_the_build(self) -> None:
+        script, folder = runpy.run_path(str(DEBIAN / "add_licences.py")), Path(self.mktemp()).absolute()
+        (folder / "libpq5").mkdir(parents=True)
+        (folder / "libpq5/copyright").write_text("the licence")
+        for name in ("libpq", "libnew"):
+            (libraries := folder / name / "usr/lib/sora/lib/python3/site-packages/psycopg2_binary.libs").mkdir(
+                parents=True
+            )
+            (libraries / f"{name}-a17e3caa.so.5.17").touch()
+        script["add_licences"](folder / "libpq", folder)
+        self.assertEqual((folder / "libpq/usr/share/doc/sora/licences/libpq5").read_text(), "the licence")
+        self.assertRaises(SystemExit, script["add_licences"], folder / "libnew", folder)
 
     def test_packaged_pages_link_only_to_files_of_the_package(self) -> None:
         folder = Path(self.mktemp()).absolute()

@@ -1,7 +1,6 @@
 """The scripts that choose and fetch a Python. Nothing is downloaded here."""
 
 import ast
-import json
 import subprocess
 import sys
 import tempfile
@@ -11,7 +10,6 @@ from pathlib import Path
 from scripts import fetch_python
 from twisted.trial import unittest
 
-from sora.host.checks.host_probe import HostProbe
 from tests.support.programs import CHECKOUT
 
 SYSTEM_FOLDERS = ("scripts", "debian", "requirements", "etc/cluster", "tests/ci")
@@ -74,13 +72,14 @@ class PythonScriptTests(unittest.SynchronousTestCase):
         self.assertEqual(links, ["/etc/ssl/certs", "/usr/share/zoneinfo"])
         self.assertFalse((self.folder / "ssl/cert.pem").readlink().is_relative_to(self.folder))
 
-    def test_doctor_reads_the_date_of_a_servers_python_but_not_of_a_clones(self) -> None:
-        for name, expected in (("python", date(2027, 1, 9)), (".python", None)):
-            (self.folder / name).mkdir()
-            self.patch(sys, "base_prefix", str(self.folder / name))
-            self.assertIsNone(HostProbe().read_python_date())
-            (self.folder / name / fetch_python.RECORD).write_text(json.dumps({"date": "2027-01-09"}))
-            self.assertEqual(HostProbe().read_python_date(), expected)
+    def test_python_without_its_own_openssl_gets_no_folder_for_certificates(self) -> None:
+        fetch_python.use_host(self.folder)
+        self.assertEqual([path.name for path in self.folder.iterdir()], ["share"])
+
+    def test_audit_fails_from_half_a_year_before_the_support_of_openssl_ends(self) -> None:
+        fetch_python.check_support(date(2029, 10, 6))
+        error = self.assertRaises(SystemExit, fetch_python.check_support, date(2029, 10, 8))
+        self.assertIn("only until 2030-04-08", str(error))
 
     def test_files_for_the_systems_python_have_the_syntax_of_3_11(self) -> None:
         files = [file for folder in SYSTEM_FOLDERS for file in (CHECKOUT / folder).glob("*.py")]

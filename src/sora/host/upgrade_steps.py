@@ -56,9 +56,10 @@ async def inspect_database(configuration: Configuration, reactor: Reactor) -> Fo
 
 
 def list_upgrade_steps(configuration: Configuration, former: FormerDatabase | None) -> Iterator[ConfigurationRemark]:
-    """Yield an error for each change that would lock people out, and a warning for each other step."""
+    """Yield an error for whatever would lock people out or stop the start, and a warning for each other step."""
     yield from _check_introspection(configuration, 0 if former is None else former.schema)
-    if former is not None and former.unusual_hashes:
+    if former is not None:
+        yield from _check_schema(former)
         yield from _check_hashes(former)
     if former is None or former.schema >= SCHEMA_OF_1_1:
         return
@@ -69,6 +70,15 @@ def list_upgrade_steps(configuration: Configuration, former: FormerDatabase | No
             yield ConfigurationRemark(RemarkSeverity.ERROR, f"servers.{server.name}.api_key", text)
     for text in (*_list_data_steps(configuration, former), *_list_host_steps(configuration)):
         yield ConfigurationRemark(RemarkSeverity.WARNING, "upgrade", text)
+
+
+def _check_schema(former: FormerDatabase) -> Iterator[ConfigurationRemark]:
+    """During a rolling upgrade, an older node keeps serving only as long as nobody restarts it."""
+    from sora.storage.postgres.schema.migrate import find_newest_version
+
+    if former.schema > (newest := find_newest_version()):
+        text = f"it has schema {former.schema}, and this sora starts only up to {newest}: install the newer version"
+        yield ConfigurationRemark(RemarkSeverity.ERROR, "database", text)
 
 
 def _check_hashes(former: FormerDatabase) -> Iterator[ConfigurationRemark]:

@@ -8,6 +8,7 @@ from sora.config.load import parse_configuration
 from sora.host.setup import host
 from sora.host.upgrade_steps import SCHEMA_OF_1_0, SCHEMA_OF_1_1, SCHEMA_OF_1_2, SCHEMA_OF_1_7, list_upgrade_steps
 from sora.storage.postgres.schema.former_release import FormerDatabase
+from sora.storage.postgres.schema.migrate import find_newest_version
 
 OAUTH = """
 [oauth]
@@ -39,6 +40,10 @@ class UpgradeStepTests(unittest.SynchronousTestCase):
         ):
             schemas = (SCHEMA_OF_1_0, SCHEMA_OF_1_1, SCHEMA_OF_1_2)
             self.assertEqual([one for one in schemas if "error:" in self.list_steps(text, one)], failing, text)
+
+    def test_database_of_a_newer_version_is_an_error(self) -> None:
+        self.assertEqual(self.list_steps("", find_newest_version()), "")
+        self.assertRegex(self.list_steps("", find_newest_version() + 1), "^error: .*install the newer version$")
 
     def test_stored_hash_that_libcrypt_refuses_stops_the_upgrade_and_is_a_warning_afterwards(self) -> None:
         hashes = [("ann@a.example", "$1$a!b$" + "x" * 22), ("ben@a.example", "$1$a+b$" + "x" * 22)]

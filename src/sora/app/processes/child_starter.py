@@ -197,9 +197,8 @@ class ChildStarter:
             ours, theirs = socket.socketpair()
             passed.enter_context(theirs)
             process = subprocess.Popen(  # noqa: S603  ourselves
-                # Without -P, Python would import modules from the current directory.
                 [
-                    *(sys.executable, "-P", "-m", fork_servers.__name__, fork_servers.HANDOVER_VERSION),
+                    *(*fork_servers.PYTHON_COMMAND, "-m", fork_servers.__name__, fork_servers.HANDOVER_VERSION),
                     *(str(theirs.fileno()), *self._modules, fork_servers.TRIED_MODULES_FOLLOW, *tried),
                 ],
                 stdin=subprocess.DEVNULL,

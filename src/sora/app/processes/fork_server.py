@@ -39,6 +39,8 @@ READY: Final = b"ready"
 ORDER_MAX: Final = 1_024
 DESCRIPTORS_MAX: Final = 253
 """The most descriptors that Linux passes in one message."""
+PYTHON_COMMAND: Final = (sys.executable, "-I" if sys.flags.isolated else "-P")
+"""Starts a Python that imports nothing from the current directory, and ignores PYTHONPATH if this one does."""
 CHILD_MODULE: Final = "sora.app.child"
 PARSER_MODULE: Final = "sora.app.processes.parsing_process"
 REACTOR_CLASSES: Final = "twisted.internet.default"

@@ -52,7 +52,8 @@ WAITING_TIME_MAX: Final = 3600.0
 """Seconds that outgoing mail may wait without a finding."""
 SPACE_OUT: Final = (0.03, 2 * GIBIBYTE)
 """Space is nearly used up if less than this part and less than this number of bytes are free."""
-PYTHON_AGE_MAX: Final = timedelta(days=90)
+PYTHON_AGE_MAX: Final = timedelta(days=180)
+"""conda-forge's OpenSSL 3.5 once had no release for 119 days."""
 _DISK_TIME_MAX: Final = 50.0
 """Seconds to wait for a disk at most, because the timer gives the whole check a minute."""
 _STORAGE_COMPONENTS: Final = ("database", "objects", "uploads")
@@ -116,10 +117,11 @@ def check_server(service: ExaminedService) -> list[DoctorFinding]:
 
 
 def _check_python_age(service: ExaminedService) -> list[DoctorFinding]:
-    fetched = service.host.read_python_date()
-    if fetched is None or datetime.fromtimestamp(service.clock.seconds(), UTC).date() - fetched <= PYTHON_AGE_MAX:
+    oldest = datetime.fromtimestamp(service.clock.seconds(), UTC).date() - PYTHON_AGE_MAX
+    old = [f"{name} is from {day}" for name, day in service.host.read_own_dates().items() if day < oldest]
+    if not old:
         return []
-    text = f"sora's Python and its OpenSSL are from {fetched}, and the system's updates do not correct them"
+    text = f"sora's own {' and its '.join(old)}, which the system's updates do not correct"
     return [make_warning(text, "rebuild sora: see operate/upgrade.md#update-python-and-openssl in the manual")]
 
 

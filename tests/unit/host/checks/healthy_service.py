@@ -1,11 +1,13 @@
 """A healthy mail service for the doctor's tests. Each test breaks one part of it."""
 
+from collections.abc import Mapping
 from datetime import UTC, date, datetime, timedelta
 from email import message_from_string
 from email.message import Message
 from functools import cache, partial
 from ipaddress import ip_address
 from pathlib import Path
+from types import MappingProxyType
 from typing import Any
 
 from twisted.internet.defer import Deferred, maybeDeferred, succeed
@@ -58,7 +60,7 @@ _extract_document_once = cache(launcher.extract_document)
 class HealthyHost:
     """Stands for `HostProbe`. Tests change its attributes."""
 
-    python_date: date | None = None
+    own_dates: Mapping[str, date] = MappingProxyType({})
 
     def __init__(self, now: datetime) -> None:
         self.closed_ports: set[int] = set()
@@ -103,8 +105,8 @@ class HealthyHost:
     def measure_space(self, _: Path) -> DiskSpace:
         return DiskSpace(device=1, free=self.free, total=100 * GIB)
 
-    def read_python_date(self) -> date | None:
-        return self.python_date
+    def read_own_dates(self) -> dict[str, date]:
+        return dict(self.own_dates)
 
     def is_clock_synchronized(self) -> bool:
         return self.synchronized
