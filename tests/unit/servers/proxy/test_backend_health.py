@@ -192,6 +192,13 @@ class BackendHealthTests(SynchronousTestCase):
         self.wait(60)
         self.assertEqual((self.home.state, self.client.ending), (BackendState.SERVES, ""))
 
+    def test_refusal_of_a_backend_is_reported_although_its_other_address_is_closed(self) -> None:
+        self.greetings[HOME] = b"* BYE too many connections\r\n"
+        for addresses in ([HOME, "127.0.0.4"], ["127.0.0.4", HOME]):
+            self.home.addresses = addresses
+            failure = self.failureResultOf(aio.start(self.pool.connect_backend(self.home, ForwardedOrigin())))
+            self.assertIn("too many connections", failure.getErrorMessage())
+
     def test_node_keeps_its_users_while_its_name_cannot_be_resolved(self) -> None:
         self.addresses["home"] = ""
         self.wait(self.pool.connect_options.name_ttl + 20)
