@@ -13,8 +13,9 @@ from sora.core.flags import SEEN, FlagChangeMode
 from sora.core.ids import AccountId, MailboxId
 from sora.storage.interfaces.accounts import AccountChangeScope
 from sora.storage.interfaces.model import Actor, FlagChange, MailboxByName, NewMailbox
-from sora.storage.postgres.connection import batch
+from sora.storage.postgres.connection import batch, lock_turns
 from sora.storage.postgres.connection.database_client import DatabaseTransaction
+from sora.storage.postgres.connection.statement import SqlStatement
 from sora.storage.requester import UserSignIn, current_sign_in
 from tests.contract.mail import new_message
 from tests.integration.database import DatabaseTests, server
@@ -30,6 +31,7 @@ BEGIN
 END $$;
 CREATE TRIGGER record_lock_wait AFTER INSERT OR UPDATE ON messages EXECUTE FUNCTION record_lock_wait();
 """
+RECORD_STATEMENTS = RECORD_LOCK_WAITS.replace("current_setting('lock_timeout')", "current_query()")
 WAITING = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
 ACTOR = Actor(None, "anna@example.org", "imap", "session")
 READ = FlagChange((1,), FlagChangeMode.ADD, SEEN, ())
@@ -109,6 +111,15 @@ class LockedMailboxTests(DatabaseTests):
         await gatherResults([messages.store_flags(box, [change]) for box in boxes * 2])
         waits = self.sql("SELECT DISTINCT operation FROM lock_waits WHERE wait = '7s' ORDER BY 1")
         self.assertEqual(waits, [("INSERT",), ("UPDATE",)])
+
+    async def test_first_batch_has_no_mail_in_the_text_that_postgresql_logs(self) -> None:
+        store = await self.open()
+        self.sql(RECORD_STATEMENTS)
+        self.addCleanup(self.sql, "DROP FUNCTION record_lock_wait CASCADE; DROP TABLE lock_waits")
+        messages = [new_message(box) for box in (self.locked, self.other) * 2]
+        await gatherResults([store.messages.insert([message]) for message in messages])
+        [(text,)] = self.sql("SELECT DISTINCT wait FROM lock_waits WHERE wait ~ 'add_messages_in_batch'")
+        self.assertFalse(messages[-1].body.hash.hex() in text)
 
     async def test_delivery_is_stored_while_a_delivery_and_an_append_wait_for_another_mailbox(self) -> None:
         [(owner,)] = self.sql("SELECT account_id FROM mailboxes WHERE id = %s", (self.locked,))
@@ -221,6 +232,30 @@ class LockTurnTests(DatabaseTests):
         await self.store.messages.insert([new_message(self.other)])
         self.assertEqual(self.sql("SELECT wait FROM lock_waits"), [("5ms",)])
         self.assertEqual(await self.store.database.fetch("SHOW lock_timeout"), [("1min",)])
+
+    async def test_transaction_without_a_turn_outlasts_the_lock_of_a_table_that_it_uses_for_the_first_time(
+        self,
+    ) -> None:
+        await self.occupy_the_turn()
+        connection, counters = server().connect(self.settings.name), self.store.pool.counters
+        self.addCleanup(connection.close)
+        connection.cursor().execute("BEGIN; LOCK TABLE stuck_items")
+        statement, before = SqlStatement("SELECT count(*) FROM stuck_items"), counters.rolled_back
+        self.patch(lock_turns, "_PAUSE_MAX", 0.0)
+        waiting = self.store.database.transact(lambda transaction: transaction.fetch(statement))
+        await poll_until(lambda: waiting.called or counters.rolled_back > before + 10, "it has given up many times")
+        connection.cursor().execute("COMMIT")
+        self.assertEqual(await waiting, [(0,)])
+
+    async def test_first_delivery_without_a_turn_has_no_mail_in_the_text_that_postgresql_logs(self) -> None:
+        self.store = await self.open(lock_timeout=60.0, min_connections=2)
+        self.sql(RECORD_STATEMENTS)
+        self.addCleanup(self.sql, "DROP FUNCTION record_lock_wait CASCADE; DROP TABLE lock_waits")
+        await self.occupy_the_turn()
+        message = new_message(self.other)
+        await self.store.messages.insert([message])
+        [(text,)] = self.sql("SELECT wait FROM lock_waits")
+        self.assertFalse(message.body.hash.hex() in text)
 
     async def test_transaction_that_waits_for_a_connection_still_knows_its_sign_in(self) -> None:
         async def read_sign_in(_: DatabaseTransaction) -> UserSignIn | None:

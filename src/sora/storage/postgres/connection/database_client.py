@@ -12,7 +12,7 @@ from typing import Final
 
 from twisted.internet.defer import Deferred
 
-from sora.aio import returns_deferred
+from sora.aio import returns_deferred, start
 from sora.core.errors import CommitUnknown, SoraError, Temporary
 from sora.observe.storage_metrics import TRANSACTION_SECONDS, TRANSACTIONS
 from sora.storage.postgres.connection.adapter import DatabaseConnection, Rows, RowsWithNotices
@@ -55,23 +55,35 @@ def list_sign_in_checks() -> list[tuple[str, dict[str, str]]]:
 class DatabaseTransaction:
     """The transaction that `transact` passes to its body."""
 
-    def __init__(self, connection: DatabaseConnection, pool: ConnectionPool) -> None:
+    def __init__(self, connection: DatabaseConnection, pool: ConnectionPool, *, has_turn: bool) -> None:
         self._connection = connection
         self._pool = pool
+        self._has_turn = has_turn
 
     def fetch(self, statement: SqlStatement | str, params: Parameters | None = None) -> Deferred[Rows]:
         """Run a statement in the transaction and return its rows."""
         self._pool.counters.round_trips += 1
-        return self._connection.query(statement, params)
+        if isinstance(statement, str) or (self._has_turn and not statement.is_impatient):
+            return self._connection.query(statement, params)
+        return start(self._prepare_and_query(statement, params))
 
-    def begin(self, *, has_turn: bool) -> Deferred[Rows]:
+    async def _prepare_and_query(self, statement: SqlStatement, params: Parameters | None) -> Rows:
+        """Take two steps at the first use of a statement that may well give up a lock.
+
+        The error of one step would not tell whether the statement is prepared. And PostgreSQL logs the text of a failed
+        statement, which has the values of a `BinaryStatement`, such as mail, only if it also prepares it.
+        """
+        await self._connection.prepare(statement)
+        return await self._connection.query(statement, params)
+
+    def begin(self) -> Deferred[Rows]:
         """Begin the transaction. Only `DatabaseClient` does that."""
-        return self.fetch("BEGIN" if has_turn else BEGIN_WITHOUT_TURN)
+        return self.fetch("BEGIN" if self._has_turn else BEGIN_WITHOUT_TURN)
 
-    def commit(self, *, has_turn: bool) -> Deferred[Rows]:
+    def commit(self) -> Deferred[Rows]:
         """Commit the transaction. Only `DatabaseClient` does that."""
         milliseconds = round(self._pool.settings.lock_timeout * 1000)
-        return self.fetch("COMMIT" if has_turn else COMMIT_WITHOUT_TURN.format(milliseconds=milliseconds))
+        return self.fetch("COMMIT" if self._has_turn else COMMIT_WITHOUT_TURN.format(milliseconds=milliseconds))
 
     async def check_sign_in(self) -> None:
         """Run `list_sign_in_checks`."""
@@ -154,8 +166,8 @@ class DatabaseClient:
     async def _query_locking(self, statement: SqlStatement | str, params: Parameters | None) -> Rows:
         """Do as `ConnectionPool.query`, with a turn if there is one."""
         pool, turns = self.pool, self.pool.lock_turns
-        # A turn would be idle while its request waits for a connection.
-        if pool.waiting_count or not turns.take():
+        # A turn would be idle while its request waits for a connection. An impatient statement is prepared apart.
+        if pool.waiting_count or _is_impatient(statement) or not turns.take():
             return await turns.run(pool.run, partial(self._attempt_statement, statement, params))
         try:
             return await pool.query(statement, params)
@@ -165,14 +177,14 @@ class DatabaseClient:
     async def _attempt_statement(
         self, statement: SqlStatement | str, params: Parameters | None, connection: DatabaseConnection, has_turn: bool
     ) -> Rows:
-        transaction = DatabaseTransaction(connection, self.pool)
+        transaction = DatabaseTransaction(connection, self.pool, has_turn=has_turn)
         if has_turn:
             return await transaction.fetch(statement, params)
         rows: Rows = []
         try:
-            await transaction.begin(has_turn=False)
+            await transaction.begin()
             rows = await transaction.fetch(statement, params)
-            answer = await transaction.commit(has_turn=False)
+            answer = await transaction.commit()
         except NotReplicated:
             raise NotReplicated(rows) from None
         except Exception as error:
@@ -358,13 +370,13 @@ class DatabaseClient:
         self, body: Callable[[DatabaseTransaction], Awaitable[T]], connection: DatabaseConnection, has_turn: bool
     ) -> tuple[T, Rows]:
         """Return the result of `body`, and the answer to COMMIT."""
-        transaction = DatabaseTransaction(connection, self.pool)
+        transaction = DatabaseTransaction(connection, self.pool, has_turn=has_turn)
         committing, began, status = False, self.pool.reactor.seconds(), "rollback"
         try:
-            await transaction.begin(has_turn=has_turn)
+            await transaction.begin()
             result = await body(transaction)
             committing = True
-            commit_answer = await transaction.commit(has_turn=has_turn)
+            commit_answer = await transaction.commit()
             status = "commit"
         except Exception as error:
             if classify_failure(error) is StatementFailure.REFUSED and not hasattr(error, "pgcode"):

@@ -24,9 +24,9 @@ class SqlStatement:
     Values must be passed as parameters. Statements whose text varies must be passed as `str` instead.
     """
 
-    __slots__ = ("execute", "is_impatient", "name", "names", "operation", "plain", "prepare", "text")
+    __slots__ = ("execute", "is_impatient", "name", "names", "operation", "plain", "preparation", "prepare", "text")
     # text: the original text; names: its parameters in order; prepare: prepares and executes it in one round trip;
-    # execute: executes it once prepared; operation: its name in metrics
+    # preparation: only prepares it; execute: executes it once prepared; operation: its name in metrics
 
     def __init__(self, text: str, *, plain: SqlStatement | None = None, is_impatient: bool = False) -> None:
         """`plain` is the same query without its side effects, for a read-only database.
@@ -54,8 +54,8 @@ class SqlStatement:
         self.execute = f"EXECUTE {self.name}({values})" if names else f"EXECUTE {self.name}"
         # PostgreSQL keeps the whole text that contains a PREPARE, and copies it for each execution. Without DO, that
         # text would include the values of the first execution, such as a message.
-        preparation = f"DO $do$BEGIN EXECUTE $text$PREPARE {self.name} AS {body}$text$; END$do$"
-        self.prepare = f"{preparation}; {self.execute}"
+        self.preparation = f"DO $do$BEGIN EXECUTE $text$PREPARE {self.name} AS {body}$text$; END$do$"
+        self.prepare = f"{self.preparation}; {self.execute}"
 
 
 class NamedRowStatement[Row: tuple[Any, ...]](SqlStatement):
