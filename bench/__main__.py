@@ -36,6 +36,7 @@ _QUICK_SIZES = BenchmarkSizes(
     bulk_mailbox=500,
     searched_account=5_000,
     clicked_inbox=5_000,
+    day_folder=5_000,
     select_again_mailbox=20_000,
     growing_mailbox=20_000,
     large_mailbox=20_000,

@@ -59,6 +59,8 @@ class BenchmarkSizes:
     large_mailbox: int = 500_000
     searched_account: int = 50_000
     clicked_inbox: int = 100_000
+    day_folder: int = 50_000
+    day_header_octets: int = 4_096
     idle_sessions: int = 10_000
     repetitions: int = 8
     """How often a bulk command is measured."""

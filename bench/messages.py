@@ -67,6 +67,20 @@ def _make_attachment(number: int, octets: int) -> str:
     return base64.encodebytes(content).replace(b"\n", b"\r\n").decode("ascii").rstrip("\r\n")
 
 
+def make_trace_fields(number: int, octets: int) -> bytes:
+    """Return about `octets` of Received lines and signatures, as large providers put them before a header."""
+    chance, fields = Random(number), b""  # noqa: S311  messages must be reproducible
+    while len(fields) < octets:
+        signature = base64.encodebytes(chance.randbytes(256)).strip().replace(b"\n", b"\r\n\t")
+        fields += (
+            b"Received: from mail%d.example.net (mail.example.net [192.0.2.25]) by relay.example.net\r\n"
+            b"\twith ESMTPS id %X (version=TLS1_3 cipher=TLS_AES_256_GCM_SHA384); 1 Jan 2024 08:00:00 +0000\r\n"
+            b"DKIM-Signature: v=1; a=rsa-sha256; c=relaxed/relaxed; d=example.net; s=mail;\r\n"
+            b"\th=from:to:cc:subject:date:message-id:mime-version:content-type:reply-to;\r\n\tb=%b\r\n"
+        ) % (chance.randrange(100), chance.getrandbits(64), signature)
+    return fields
+
+
 def make_message(number: int, octets: int) -> bytes:
     """Return message `number` with about `octets` octets. From 8 KiB on, it has an HTML part and an attachment."""
     date = (FIRST_DATE + DATE_INTERVAL * (number % _DATE_COUNT)).strftime("%a, %d %b %Y %H:%M:%S +0000")

@@ -79,6 +79,11 @@ class SoraDatabase:
         """Return the number of bodies whose attachments have not been read yet."""
         return int(self._query(_WAITING_ATTACHMENTS)[0][0])
 
+    def count_packed_pages(self, messages: int) -> int:
+        """Return the number of pages with packed sort keys in the mailboxes with so many messages."""
+        pages = "SELECT count(*) FROM packed_sort_keys JOIN mailboxes ON id = mailbox_id WHERE messages = {:d}"
+        return int(self._query(pages.format(messages))[0][0])
+
     def count_journal_notes(self) -> int:
         """Return the number of changes that wait for a segment."""
         return int(self._query("SELECT count(noted_at) FROM journal_notes")[0][0])

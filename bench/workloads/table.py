@@ -11,6 +11,7 @@ from bench.workloads.account_search import KINDS, search_account
 from bench.workloads.bystander import FLOODS, wait_beside_busy_clients, wait_beside_neighbour
 from bench.workloads.changes import append, copy_all, expunge_all, move_all, store_all, store_single_flags
 from bench.workloads.clicks import IMAP_KINDS, JMAP_KINDS, click_by_imap, click_by_jmap
+from bench.workloads.day import DAY_KINDS, act_after_restart
 from bench.workloads.deliveries import LARGE, SMALL, deliver, deliver_to_many
 from bench.workloads.fetches import fetch_mailbox, fetch_new_mailbox, select_again, select_mailbox
 from bench.workloads.idle import hold_idle_sessions, notify_listeners
@@ -144,6 +145,10 @@ WORKLOADS: dict[str, Workload] = {
         )
         for click, kinds in ((click_by_jmap, JMAP_KINDS), (click_by_imap, IMAP_KINDS))
         for kind in kinds
+    },
+    **{
+        f"day-{kind}": Workload("action", partial(act_after_restart, kind=kind), only_by_name=True)
+        for kind in DAY_KINDS
     },
     **{
         f"large-{name}": Workload(

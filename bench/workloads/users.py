@@ -17,5 +17,7 @@ LARGE_PHONE_USERS = {1_000: range(65, 73), 10_000: range(73, 81), 100_000: range
 """By the number of messages in their inboxes."""
 NEIGHBOUR_USER = 33
 BUSY_USERS = range(34, 41)
+DAY_USER = 82
+"""Is created for the workloads of a person's day."""
 FIRST_IDLE_USER = 1001
 """The first of the users with idle sessions, who are created for that workload."""
