@@ -15,6 +15,7 @@ A message has all that is new or solved, whatever has caused it.
 import re
 from collections import Counter
 from collections.abc import Collection, Sequence
+from enum import Enum, StrEnum, auto
 from typing import Final
 
 import attrs
@@ -36,6 +37,43 @@ TEXT_MAX: Final = 1_000
 _FIGURE: Final = re.compile(r"(?<![\w.@/-])\d[\d.,:-]*(?![\w.@-])(?: (?:second|minute|hour|day)s?\b)?")
 
 
+class FindingState(StrEnum):
+    """How far a finding has come."""
+
+    SUSPECTED = auto()
+    """It may be only a restart of a server, or one answer that did not come."""
+    NEW = auto()
+    REPORTED = auto()
+    ABSENT = auto()
+    """It was reported, and its end has not been."""
+    FORGOTTEN = auto()
+
+
+class FindingEvent(Enum):
+    """What happens to a finding."""
+
+    SEEN = auto()
+    MISSED = auto()
+    """Its check has run completely, without it."""
+    SENT = auto()
+    """A message has named it as new or as solved."""
+    REGRADED = auto()
+    """It would be solved, but is present with another severity."""
+
+
+_TRANSITIONS: Final = {
+    (FindingState.SUSPECTED, FindingEvent.SEEN): FindingState.NEW,
+    (FindingState.SUSPECTED, FindingEvent.MISSED): FindingState.FORGOTTEN,
+    (FindingState.NEW, FindingEvent.MISSED): FindingState.FORGOTTEN,
+    (FindingState.NEW, FindingEvent.SENT): FindingState.REPORTED,
+    (FindingState.REPORTED, FindingEvent.MISSED): FindingState.ABSENT,
+    (FindingState.ABSENT, FindingEvent.SEEN): FindingState.REPORTED,
+    (FindingState.ABSENT, FindingEvent.SENT): FindingState.FORGOTTEN,
+    (FindingState.ABSENT, FindingEvent.REGRADED): FindingState.FORGOTTEN,
+}
+"""Any other event leaves the state as it is."""
+
+
 @attrs.define(kw_only=True)
 class KnownFinding:
     """A finding that is present, or whose end has not been reported yet."""
@@ -44,10 +82,9 @@ class KnownFinding:
     severity: str
     text: str
     next_step: str
-    is_confirmed: bool
-    """False while it may be only a restart of a server, or one answer that did not come."""
-    is_reported: bool = False
-    absent_since: float | None = None
+    state: FindingState
+    changed_at: float = 0.0
+    """When it has entered its state."""
 
     @property
     def subject(self) -> tuple[str, str]:
@@ -58,6 +95,27 @@ class KnownFinding:
     def is_urgent(self) -> bool:
         """Whether mail is at risk."""
         return self.check == "disk" or (self.check in FREQUENT_CHECKS and self.severity == RemarkSeverity.ERROR.value)
+
+    def is_solved(self, now: float) -> bool:
+        """Tell whether it has been absent for long enough."""
+        has_waited = self.check not in FREQUENT_CHECKS or now - self.changed_at >= SOLVED_AFTER
+        return self.state is FindingState.ABSENT and has_waited
+
+    def follow(self, event: FindingEvent, now: float) -> None:
+        """Enter the state that an event leads to."""
+        if (state := _TRANSITIONS.get((self.state, event))) is not None:
+            self.state, self.changed_at = state, now
+
+
+def _make_finding(check: str, result: DoctorFinding) -> KnownFinding:
+    is_certain = check == "disk" or not (check in FREQUENT_CHECKS or isinstance(result, FailedCheck))
+    return KnownFinding(
+        check=check,
+        severity=result.severity.value,
+        text=result.text[:TEXT_MAX],
+        next_step=result.next_step[:TEXT_MAX],
+        state=FindingState.NEW if is_certain else FindingState.SUSPECTED,
+    )
 
 
 @attrs.frozen
@@ -101,29 +159,24 @@ class FindingHistory:
 
     def record_check(self, check: str, results: Sequence[DoctorFinding], now: float, *, is_complete: bool) -> None:
         """Record the results of a check. One that is not complete, is skipped or has failed solves nothing."""
-        known = {(one.subject, one.severity): one for one in self.findings if one.check == check}
-        present = {}
         results = [result for result in results if not isinstance(result, UnmailedFinding)]
-        for result in [result for result in results if result.severity is not RemarkSeverity.INFO][:FINDINGS_MAX]:
-            finding = KnownFinding(
-                check=check,
-                severity=result.severity.value,
-                text=result.text[:TEXT_MAX],
-                next_step=result.next_step[:TEXT_MAX],
-                is_confirmed=check == "disk" or not (check in FREQUENT_CHECKS or isinstance(result, FailedCheck)),
-            )
-            if (former := known.get((finding.subject, finding.severity))) is not None:
-                finding.is_confirmed, finding.is_reported = True, former.is_reported
-            present[finding.subject, finding.severity] = finding
-        absent = [one for key, one in known.items() if key not in present]
-        if is_complete and not any(isinstance(result, SkippedCheck | FailedCheck) for result in results):
-            absent = [one for one in absent if one.is_reported]
-            for finding in absent:
-                finding.absent_since = now if finding.absent_since is None else finding.absent_since
-        # A finding that has only changed its severity is not solved.
-        subjects = {subject for subject, _ in present}
-        absent = [one for one in absent if one.subject not in subjects or not _is_solved(one, now)]
-        self.findings = [*(one for one in self.findings if one.check != check), *present.values(), *absent]
+        is_complete = is_complete and not any(isinstance(result, SkippedCheck | FailedCheck) for result in results)
+        seen = [_make_finding(check, one) for one in results if one.severity is not RemarkSeverity.INFO][:FINDINGS_MAX]
+        present = {(one.subject, one.severity): one for one in seen}
+        absent = {(one.subject, one.severity): one for one in self.findings if one.check == check}
+        for key, finding in present.items():
+            if (former := absent.pop(key, None)) is not None:
+                finding.state = former.state
+                finding.follow(FindingEvent.SEEN, now)
+        for finding in absent.values():
+            if is_complete:
+                finding.follow(FindingEvent.MISSED, now)
+            if finding.is_solved(now) and any(one.subject == finding.subject for one in seen):
+                finding.follow(FindingEvent.REGRADED, now)
+        self._keep([*(one for one in self.findings if one.check != check), *present.values(), *absent.values()])
+
+    def _keep(self, findings: Sequence[KnownFinding]) -> None:
+        self.findings = [one for one in findings if one.state is not FindingState.FORGOTTEN]
 
     def keep_checks(self, checks: Collection[str]) -> None:
         """Forget the findings of all other checks."""
@@ -131,14 +184,13 @@ class FindingHistory:
 
     def list_changes(self, now: float) -> FindingChanges:
         """Return what a message would say now."""
-        present = [one for one in self.findings if one.absent_since is None]
         return FindingChanges(
             new=sorted(
-                (one for one in present if one.is_confirmed and not one.is_reported),
+                (one for one in self.findings if one.state is FindingState.NEW),
                 key=lambda one: (not one.is_urgent, one.severity != RemarkSeverity.ERROR.value),
             ),
-            solved=[one for one in self.findings if _is_solved(one, now)],
-            unchanged=[one for one in present if one.is_reported],
+            solved=[one for one in self.findings if one.is_solved(now)],
+            unchanged=[one for one in self.findings if one.state is FindingState.REPORTED],
         )
 
     def is_message_due(self, changes: FindingChanges) -> bool:
@@ -151,16 +203,10 @@ class FindingHistory:
             )
         )
 
-    def record_message(self, changes: FindingChanges) -> None:
+    def record_message(self, changes: FindingChanges, now: float) -> None:
         """Record that a message was sent."""
         causes = Counter({one.check for one in changes.new if one.is_urgent})
         self.urgent_messages = dict(Counter(self.urgent_messages) + causes)
-        for finding in changes.new:
-            finding.is_reported = True
-        self.findings = [one for one in self.findings if one not in changes.solved]
-
-
-def _is_solved(finding: KnownFinding, now: float) -> bool:
-    if finding.absent_since is None:
-        return False
-    return finding.check not in FREQUENT_CHECKS or now - finding.absent_since >= SOLVED_AFTER
+        for finding in (*changes.new, *changes.solved):
+            finding.follow(FindingEvent.SENT, now)
+        self._keep(self.findings)

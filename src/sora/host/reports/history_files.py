@@ -10,16 +10,25 @@ import os
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 from urllib.parse import quote
 
 import attrs
 
 from sora.core.errors import Busy, StorageFull
-from sora.host.reports.history import FindingHistory, KnownFinding
+from sora.host.reports.history import FindingHistory, FindingState, KnownFinding
 
 ROOT_FOLDERS: Final = (Path("/var/lib/sora-doctor"), Path("/run/sora-doctor"))
 FILE_SIZE_MIN: Final = 65_536
+
+
+def _read_finding(values: dict[str, Any]) -> KnownFinding:
+    if "state" not in values:
+        # Up to release 1.8, three fields stood for the state.
+        is_confirmed, is_reported, absent_since = map(values.pop, ("is_confirmed", "is_reported", "absent_since"))
+        present = "reported" if is_reported else "new" if is_confirmed else "suspected"
+        values |= {"state": present if absent_since is None else "absent", "changed_at": absent_since or 0.0}
+    return KnownFinding(**values | {"state": FindingState(values["state"])})
 
 
 class HistoryFiles:
@@ -34,7 +43,7 @@ class HistoryFiles:
         for descriptor in self._descriptors:
             with suppress(OSError, ValueError, TypeError, KeyError):
                 values = json.loads(os.pread(descriptor, os.fstat(descriptor).st_size, 0))
-                values["findings"] = [KnownFinding(**finding) for finding in values["findings"]]
+                values["findings"] = [_read_finding(finding) for finding in values["findings"]]
                 histories.append(FindingHistory(**values))
         return max(histories, key=lambda history: history.run_count)
 

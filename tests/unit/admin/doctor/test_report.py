@@ -1,5 +1,6 @@
 """`sora-admin doctor --report`: which messages the administrator gets over time."""
 
+import json
 import os
 from collections.abc import Callable, Sequence
 from email import message_from_bytes, policy
@@ -83,6 +84,13 @@ class ReportTests(CliTestCase):
         )
         subjects = [self.run_report(), self.run_report(SOLVED_AFTER), self.run_report(DAY)]
         self.assertEqual(subjects, ["", "solved (disk)", ""])
+
+    def test_history_of_release_1_8_is_continued(self) -> None:
+        known = {"check": "disk", "severity": "error", "text": FULL.text, "next_step": "", "is_confirmed": True}
+        known |= {"is_reported": True, "absent_since": None}
+        (self.folder / "one-a").write_text(json.dumps({"findings": [known], "run_count": 9}))
+        subjects = [self.run_report(disk=[FULL]), self.run_report(), self.run_report(SOLVED_AFTER)]
+        self.assertEqual(subjects, ["", "", "solved (disk)"])
 
     def test_warning_that_becomes_an_error_is_reported_again_and_not_called_solved(self) -> None:
         subjects = [self.run_report(SOLVED_AFTER, disk=[finding]) for finding in (LOW, FULL, FULL, FULL)]
