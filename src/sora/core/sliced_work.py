@@ -13,6 +13,10 @@ SLICE_SIZE: Final = 8_192
 """Items of quick work between two pauses: a few milliseconds."""
 
 
+async def skip_pause() -> None:
+    """Stand for a `Pause` where there are no other clients."""
+
+
 async def iterate_slices[T](items: Iterable[T], pause: Pause, size: int | None = None) -> AsyncIterator[list[T]]:
     """Yield items in lists, and pause after each full list. Slow work needs a `size` below `SLICE_SIZE`."""
     remaining, size = iter(items), size or SLICE_SIZE
