@@ -9,13 +9,15 @@ import time
 from collections import Counter, deque
 from collections.abc import Hashable, Iterable, Mapping
 from contextvars import Context
+from datetime import UTC, datetime
 from itertools import islice
-from typing import Final
+from typing import Any, Final, NamedTuple
 
+import attrs
 from twisted.logger import Logger
 
 from sora.core.limits import DEBUG_TIME_MAX
-from sora.core.process_requests import CommandLines, LoggedCommand
+from sora.core.process_requests import CommandLines
 from sora.observe.tally import ClientTally, TalliedClient
 
 REPEATS_MAX: Final = 60
@@ -41,14 +43,52 @@ def format_subject(**parts: str | Iterable[str]) -> str:
     return " ".join(written)
 
 
+@attrs.frozen
+class ClientCommand:
+    """A command of a client, or a method call."""
+
+    at: datetime
+    """When it ended."""
+    protocol: str
+    session: str
+    peer: str
+    command: str
+    subject: str
+    """Its mailbox, messages and flags, for people to read."""
+    status: str
+    """With the response code."""
+    seconds: float
+    is_last: bool
+    """Whether a limit is reached, so that further commands are left out for up to a minute."""
+    client: str
+    """The name that the client had given by then."""
+
+    def to_line(self, number: int) -> dict[str, Any]:
+        """Return the form in which the command travels between processes."""
+        return attrs.asdict(self) | {"at": self.at.timestamp(), "number": number}
+
+    @classmethod
+    def from_line(cls, line: Mapping[str, Any]) -> ClientCommand:
+        """Return the command of a line. One from the previous release lacks `client`."""
+        fields = {name: line.get(name, "") for name in attrs.fields_dict(cls)}
+        return cls(**fields | {"at": datetime.fromtimestamp(line["at"], UTC)})
+
+
+class _KeptCommand(NamedTuple):
+    account: str
+    """The permanent id."""
+    number: int
+    is_refused: bool
+    command: ClientCommand
+
+
 class CommandLog:
     """The log of one process."""
 
     log = Logger()
 
     def __init__(self) -> None:
-        self._lines = deque[tuple[str, LoggedCommand]](maxlen=_KEPT_LINES_MAX)
-        """Each with the permanent id of its account."""
+        self._lines = deque[_KeptCommand](maxlen=_KEPT_LINES_MAX)
         self._counts = Counter[Hashable]()
         self._minute_ends_at = 0.0
         self._last_number = 0
@@ -85,9 +125,8 @@ class CommandLog:
             self._counts[client.permanent_id] = ACCOUNT_LINES_MAX
         is_last = any(self._counts[key] == limit for key, limit in limits.items())
         self._name, self._last_number = self._name or os.urandom(4).hex(), self._last_number + 1
-        line = LoggedCommand(
-            number=self._last_number,
-            at=now,
+        line = ClientCommand(
+            at=datetime.fromtimestamp(now, UTC),
             protocol=client.protocol,
             session=client.session,
             peer=client.peer,
@@ -97,28 +136,27 @@ class CommandLog:
             seconds=round(seconds, 6),
             is_last=is_last,
             client=tally.client,
-            is_refused=is_refused,
         )
-        self._lines.append((client.permanent_id, line))
+        self._lines.append(_KeptCommand(client.permanent_id, self._last_number, is_refused, line))
         Context().run(self._write_to_log, client, line)
 
-    def _write_to_log(self, client: TalliedClient, line: LoggedCommand) -> None:
+    def _write_to_log(self, client: TalliedClient, line: ClientCommand) -> None:
         client.enter_log_context()
         self.log.info(
             "{command}: {status} in {seconds:.3f} s{remark}",
             event="command",
-            command=f"{line['command']} {line['subject']}".rstrip(),
-            status=line["status"],
-            seconds=line["seconds"],
-            remark="; further ones are left out for up to a minute" * line["is_last"],
+            command=f"{line.command} {line.subject}".rstrip(),
+            status=line.status,
+            seconds=line.seconds,
+            remark="; further ones are left out for up to a minute" * line.is_last,
         )
 
     def list_lines(self, account: str, after: Mapping[str, int], *, only_refused: bool = False) -> CommandLines:
         """Return the latest lines of an account; `after` has the last known number of each process."""
         known, since = after.get(self._name, 0), time.time() - DEBUG_TIME_MAX
-        lines = [line for id, line in self._lines if id == account and line["number"] > known and line["at"] > since]
-        lines = [line for line in lines if line["is_refused"] or not only_refused]
-        return {"process": self._name, "lines": lines[-ACCOUNT_LINES_MAX:]}
+        kept = [one for one in self._lines if one.account == account and one.number > known]
+        kept = [one for one in kept if one.command.at.timestamp() > since and (one.is_refused or not only_refused)]
+        return {"process": self._name, "lines": [one.command.to_line(one.number) for one in kept[-ACCOUNT_LINES_MAX:]]}
 
 
 COMMAND_LOG: Final = CommandLog()

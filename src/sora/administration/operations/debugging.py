@@ -1,7 +1,7 @@
 """Operations that log the commands of one account for a while, and read the latest of them."""
 
 import re
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import Final
 
 import attrs
@@ -11,8 +11,9 @@ from sora.administration.operations.connections import ask_all_workers, is_about
 from sora.administration.parameters import OneAccount
 from sora.core.errors import Temporary
 from sora.core.limits import DEBUG_TIME_MAX
-from sora.core.process_requests import COMMAND_LINES, CommandLineFilter, LoggedCommand
+from sora.core.process_requests import COMMAND_LINES, CommandLineFilter
 from sora.mail.address_directory import reload_account
+from sora.observe.command_log import ClientCommand
 from sora.rest.operation import OperationList, body, query
 from sora.rest.value_kinds import BOOLEAN, integer, text
 
@@ -53,34 +54,13 @@ async def end_debug(caller: AdministrationCaller, command: OneAccount) -> DebugS
 
 
 @attrs.frozen
-class ClientCommand:
-    """A command of a client, or a method call."""
-
-    at: datetime
-    """When it ended."""
-    protocol: str
-    session: str
-    peer: str
-    command: str
-    subject: str
-    """Its mailbox, messages and flags, for people to read."""
-    status: str
-    """With the response code."""
-    seconds: float
-    is_last: bool
-    """Whether a limit is reached, so that further commands are left out for up to a minute."""
-    client: str
-    """The name that the client had given by then."""
-
-
-@attrs.frozen
 class ClientCommands(DebugState):
     """The latest logged commands of an account, the oldest first."""
 
     commands: tuple[ClientCommand, ...]
     next_after: str
     missing_nodes: tuple[str, ...]
-    """The nodes that have not answered completely, such as those of release 1.7."""
+    """The nodes that have not answered completely."""
     is_in_other_cell: bool
     """Whether the account's commands are missing, because only the nodes of its own cell have them."""
 
@@ -89,16 +69,6 @@ class ClientCommands(DebugState):
 class ListCommands(OneAccount):
     after: str = query(text(0, 20_000), "The next_after of an earlier answer, for only the commands since.", "")
     refused: bool = query(BOOLEAN, "Only the commands that were refused.", False)
-
-
-def _make_command(line: LoggedCommand) -> ClientCommand:
-    return ClientCommand(
-        datetime.fromtimestamp(line["at"], UTC),
-        *(line["protocol"], line["session"], line["peer"], line["command"], line["subject"], line["status"]),
-        seconds=line["seconds"],
-        is_last=line["is_last"],
-        client=line.get("client", ""),
-    )
 
 
 @OPERATIONS.add("GET", "/accounts/{email}/debug")
@@ -117,7 +87,7 @@ async def get_debug(caller: AdministrationCaller, command: ListCommands) -> Clie
     return ClientCommands(
         row.address,
         row.debug_until,
-        tuple(map(_make_command, lines)),
+        tuple(map(ClientCommand.from_line, lines)),
         next_after,
         tuple(missing),
         is_in_other_cell=await is_about_other_cell(caller),

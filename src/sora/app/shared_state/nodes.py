@@ -32,7 +32,6 @@ from sora.core.process_requests import (
     ConnectionFilter,
     ConnectionListing,
     KnownNode,
-    LoggedCommand,
     NodeAnswers,
     NodeStatus,
     RequestMessage,
@@ -93,7 +92,7 @@ def _shorten_lists(lists: list[list[Any]]) -> None:
             return
 
 
-def _shorten_command_lines(lists: list[list[LoggedCommand]]) -> None:
+def _shorten_command_lines(lists: list[list[Any]]) -> None:
     """Make the commands fit into a message; the oldest go first."""
     _shorten_lists(kept := [lines[::-1] for lines in lists])
     for lines, latest in zip(lists, kept, strict=True):

@@ -10,7 +10,6 @@ from sora.administration.operations.connections import is_about_other_cell
 from sora.auth.login import SignedIn, is_sign_in_valid
 from sora.auth.usable_credentials import PAGE_PROTOCOL
 from sora.core.errors import Impossible
-from sora.core.process_requests import TallyFigures
 from sora.mail.account_settings import read_settings, restore_settings
 from sora.mail.mailbox.mailboxes import MailboxUseCases
 from sora.storage.interfaces.audit_trail import AuditQuery
@@ -58,10 +57,10 @@ class DebugTests(SupportCase):
 
 
 class ConnectionTests(SupportCase):
-    def test_tallies_of_an_http_client_are_added_and_a_former_release_has_none(self) -> None:
+    def test_tallies_of_an_http_client_are_added_and_a_shortened_row_has_none(self) -> None:
         def make_row(protocol: str, session: str, seconds: float | None = None) -> dict[str, Any]:
             row: dict[str, Any] = {"email": ANN, "protocol": protocol, "peer": "192.0.2.1", "session": session}
-            figures = TallyFigures(seconds or 0, 1, 0, 1, 0, 2, 0, 0, "", "Client", "1.3")
+            figures = (seconds or 0, 1, 0, 1, 0, 2, 0, 0, "", "Client", "1.3")
             return row if seconds is None else row | {"tally": [*figures, "of a later release"]}
 
         self.worker_replies["connections list"] = [
