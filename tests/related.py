@@ -43,6 +43,17 @@ SUITES: Final = {
     "sora.webmail": ("tests.integration.webmail",),
 }
 """The tests that reach a part of the source through a protocol, a program or the whole store, without importing it."""
+_ACTIVITY: Final = "tests.integration.processes.test_client_activity"
+FILE_SUITES: Final = {
+    "sora.administration.operations.connections": (_ACTIVITY,),
+    "sora.administration.operations.debugging": (_ACTIVITY,),
+    "sora.observe.command_log": (_ACTIVITY,),
+    "sora.observe.tally": (_ACTIVITY,),
+    "sora.servers.imap.command_subject": (_ACTIVITY,),
+    "sora.servers.jmap.calls.call_subject": (_ACTIVITY,),
+    "sora.servers.pop3": (_ACTIVITY,),
+}
+"""The same for single files, beside the suite of their folder."""
 
 
 class RelatedTestFinder:
@@ -79,6 +90,7 @@ class RelatedTestFinder:
         folder, _, stem = module.rpartition(".")
         mirror = f"tests.unit{folder.removeprefix('sora')}"
         nearest_part = max((part for part in SUITES if _is_within(module, part)), default="")
+        suites = (*SUITES.get(nearest_part, ()), *FILE_SUITES.get(module, ()))
         importers = self._list_importers(module)
         return {
             test
@@ -86,7 +98,7 @@ class RelatedTestFinder:
             if test in importers
             or test.endswith(f".test_{stem}")
             or test.rpartition(".")[0] == mirror
-            or any(_is_within(test, suite) for suite in SUITES.get(nearest_part, ()))
+            or any(_is_within(test, suite) for suite in suites)
         }
 
     def _list_importers(self, module: str) -> set[str]:

@@ -13,7 +13,7 @@ from twisted.trial import unittest
 from tests import changes, run
 from tests.durations import ModuleDurations
 from tests.pauses import ProcessStatus, choose_processes, pause_processes, read_status
-from tests.related import SOURCE, SUITES, RelatedTestFinder, name_module
+from tests.related import FILE_SUITES, SOURCE, SUITES, RelatedTestFinder, name_module
 from tests.support import programs
 from tests.support.long import is_long_test, long_test
 from tests.support.needs import require
@@ -36,6 +36,9 @@ class RelatedTests(unittest.SynchronousTestCase):
             "tests.contract.store.test_messages", self.find_tests("storage/postgres/schema/functions/flags.sql")
         )
 
+    def test_log_of_commands_has_the_test_that_no_password_is_logged(self) -> None:
+        self.assertIn("tests.integration.processes.test_client_activity", self.find_tests("observe/command_log.py"))
+
     def test_changed_tests_dialogs_and_pages_have_the_tests_that_read_them(self) -> None:
         for file, test in (
             ("tests/unit/test_aio.py", "tests.unit.test_aio"),
@@ -53,8 +56,9 @@ class RelatedTests(unittest.SynchronousTestCase):
             self.assertRaises(ValueError, name_module, path)
 
     def test_each_listed_part_and_suite_exists(self) -> None:
-        places = [SOURCE / part.replace(".", "/") for part in SUITES]
-        places += [SOURCE.parent / suite.replace(".", "/") for suites in SUITES.values() for suite in suites]
+        listed = SUITES | FILE_SUITES
+        places = [SOURCE / part.replace(".", "/") for part in listed]
+        places += [SOURCE.parent / suite.replace(".", "/") for suites in listed.values() for suite in suites]
         self.assertEqual([place for place in places if not (place.is_dir() or place.with_suffix(".py").is_file())], [])
 
 
