@@ -1,6 +1,6 @@
 """Copies from a real Dovecot are stopped or killed at random. Dovecot must stay the same, and the move succeed.
 
-These tests run with Dovecot 2.3 and 2.4. `SORA_MOVE_SEEDS=20` runs more seeds.
+These tests run with Dovecot 2.3 and 2.4.
 """
 
 import contextlib
@@ -22,7 +22,7 @@ from tests.integration.clients.panel_dovecot import HOST, start_panel_dovecot
 from tests.support import warm
 from tests.support.blocking_clients import BlockingImapClient
 from tests.support.lab import shared_lab
-from tests.support.long import long_test
+from tests.support.long import choose_size, long_test
 from tests.support.needs import require
 
 FOLDERS = ("INBOX", "Work", "Work/B&APw-ro")
@@ -318,7 +318,7 @@ class InterruptedCopyTests(SynchronousTestCase):
         self.assertLessEqual({"R&D", "Büro", "Büro/Post", "Büro/New"}, set(subscribed))
 
 
-for _seed in range(int(os.environ.get("SORA_MOVE_SEEDS", "2"))):
+for _seed in range(choose_size(usual=2, full=20)):
     setattr(
         InterruptedCopyTests,
         f"test_interrupted_copy_leaves_dovecot_as_it_was_with_seed_{_seed}",

@@ -1,10 +1,9 @@
 """Users change mail and settings at random between the rounds of a move. Afterwards sora must behave like Dovecot.
 
 sora also gets mail of its own before the switch. A client's cache of UIDs must never name a wrong message, and after no
-round may anybody read more than in Dovecot. `SORA_MOVE_SEEDS=20` runs more seeds.
+round may anybody read more than in Dovecot.
 """
 
-import os
 import random
 import re
 import shutil
@@ -19,7 +18,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.integration.clients.dovecot_server import PASSWORD, SERVICES, start
 from tests.support.blocking_clients import BlockingImapClient, LineClient, send_by_lmtp
 from tests.support.lab import Lab
-from tests.support.long import long_test
+from tests.support.long import choose_size, long_test
 from tests.support.needs import require
 from tests.support.programs import free_ports, run
 from tests.support.smtp_sink import SmtpSink
@@ -359,7 +358,7 @@ class RandomMoveTests(SynchronousTestCase):
         self.assertEqual(self.old.list_forwarded(), [])
 
 
-for _seed in range(int(os.environ.get("SORA_MOVE_SEEDS", "2"))):
+for _seed in range(choose_size(usual=2, full=20)):
     setattr(
         RandomMoveTests,
         f"test_new_mail_goes_where_dovecot_puts_it_with_seed_{_seed}",
