@@ -32,7 +32,7 @@ class NodeQuestions:
         """Returns this node's answer to a question."""
 
     async def ask_nodes(self, nodes: Iterable[MemberClaim], question: Any) -> dict[str, Any]:
-        """Return the answers by the names of the nodes; None for a node that is silent or has an earlier version."""
+        """Return the answers by the names of the nodes; None for a node that is silent."""
         asking = {node.name: aio.start(self._ask_node(node.address, question)) for node in nodes}
         return dict(zip(asking, await aio.gather(asking.values()), strict=True))
 

@@ -64,14 +64,12 @@ class LeftQueueMover(BackgroundWorker):
         return sorted(filter(str.isdecimal, waiting - given_up), key=int)
 
     def _read_message(self, id: str) -> NewOutgoing | None:
-        """Return a message; None if a node of the earlier release is sending it, or has sent it. Raises `Corrupt`."""
+        """Return a message; None if it is gone. Raises `Corrupt`."""
         file = next(filter(is_present, self._list_files(id, ".json")), None)
         if file is None:
             return None
         try:
             entry, now = json.loads(file.read_bytes()), self._now()
-            if entry["leased_until"] > now:
-                return None
             # A message whose files stay would be sent again in every round.
             if not all(os.access(one.parent, os.W_OK) for one in self._list_files(id, ".json") if is_present(one)):
                 raise PermissionError("its folder is not writable")

@@ -82,13 +82,6 @@ class LeftQueueTests(unittest.SynchronousTestCase):
         self.leave("failed", 1, failed_at=NOW)
         self.assertEqual(self.move(), [])
 
-    def test_message_that_an_older_node_is_sending_is_moved_only_after_its_lease(self) -> None:
-        self.leave("pending", 1)
-        self.leave("processing", 1, leased_until=NOW + 30)
-        self.assertEqual(self.move(), [])
-        self.clock.advance(30)
-        self.assertEqual(len(self.move()), 1)
-
     def test_time_limits_keep_their_ends(self) -> None:
         self.leave("pending", 1, expires_at=NOW + 50, wishes={"by": "600;R"})
         [message] = self.move()

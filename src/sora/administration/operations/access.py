@@ -45,7 +45,7 @@ RUNNING_REQUESTS_TIME: Final = 2.0
 """Seconds until securing looks a second time.
 
 A user's own changes need no such look, because they check the sign-in in their transaction (`current_sign_in`). These
-have no such check: the redirect of a running delivery, an administrator's change in another cell, and nodes of 1.7.
+have no such check: the redirect of a running delivery, and an administrator's change in another cell.
 """
 
 

@@ -41,7 +41,7 @@ class ClusterMember:
     answers_here: bool
     """Whether this is the node that answers."""
     readiness: str = ""
-    """`ready`, `degraded` or `unready`; empty for a node that is gone or has an earlier version."""
+    """`ready`, `degraded` or `unready`; empty for a node that is gone."""
 
 
 @attrs.frozen

@@ -177,7 +177,6 @@ async def _compare_with_catalogue(store: PostgresStore, objects: ObjectStore) ->
 
     journal = store.journal
     catalogue_mark = await read_mark(objects, await journal.read_database_name())
-    # A node of the earlier release raises the catalogue mark in the database first.
     state = await journal.read_catalogue_state()
     if state.get("needs_review") or (catalogue_mark or 0.0) > state.get("mark", 0.0):
         return CATALOGUE_IS_AHEAD
