@@ -113,7 +113,7 @@ quickstart() {
 }
 
 run_sql() {
-    psql -h "$(sed -n 5p /var/lib/sora/postgres/data/postmaster.pid)" -U sora sora -c "$1"
+    command psql -h "$(sed -n 5p /var/lib/sora/postgres/data/postmaster.pid)" -U sora sora -c "$1"
 }
 
 has_uploaded() {
@@ -615,6 +615,7 @@ as_postgres() {
 }
 createuser() { as_postgres createuser "$@"; }
 createdb() { as_postgres createdb "$@"; }
+psql() { as_postgres psql "$@"; }
 
 start_postgresql() {
     as_postgres initdb -D /srv/page/postgresql --auth-host=scram-sha-256 --no-sync --encoding=UTF8

@@ -35,6 +35,7 @@ class EmbeddedTests(StateTests):
             " current_setting('server_encoding'), current_setting('fsync'), lower('ÄÖ')",
         )
         self.assertEqual(settings, [("", "on", "UTF8", "on", "äö")])
+        self.assertEqual(await deferToThread(ask, at, "SHOW log_min_error_statement"), [("panic",)])
         self.assertEqual(os.stat(at["socket_dir"]).st_mode & 0o777, 0o700)
         self.assertEqual(find_running_server(self.state), at)
         # Another container sees none of its processes.
