@@ -6,7 +6,7 @@ from typing import Final
 import attrs
 from docs.generator.markdown import make_table
 
-from sora.core.access_kinds import AccessKind
+from sora.core.accounts.access_kinds import AccessKind
 
 
 class WayIn(Enum):
@@ -64,7 +64,7 @@ EVENTS: Final = {
 
 _HEAD: Final = """# Access to an account
 
-<!-- `make docs` writes this page from core/access_kinds.py and docs/generator/access.py. -->
+<!-- `make docs` writes this page from core/accounts/access_kinds.py and docs/generator/access.py. -->
 
 ## The list
 

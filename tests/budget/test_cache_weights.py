@@ -12,9 +12,9 @@ from typing import Any, Final
 
 from sora.config.sharing import SharedMailboxesSection
 from sora.core import limits
-from sora.core.bounded_cache import BoundedCache
 from sora.core.ids import MailboxId
-from sora.core.rights import RightsEdit, parse_rights
+from sora.core.mailbox.rights import RightsEdit, parse_rights
+from sora.core.toolkit.bounded_cache import BoundedCache
 from sora.mail.filtering.blocked_senders import SenderBlocks
 from sora.mail.filtering.compiled_scripts import ScriptPrograms
 from sora.mail.reading.body_reader import CachedBodyReader

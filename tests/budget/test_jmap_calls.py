@@ -3,8 +3,8 @@
 from typing import Any
 
 from sora.config.sharing import SharedMailboxesSection
-from sora.core.quota import QuotaLimits
-from sora.core.rights import ALL_RIGHTS, RightsEdit
+from sora.core.mailbox.quota import QuotaLimits
+from sora.core.mailbox.rights import ALL_RIGHTS, RightsEdit
 from sora.storage.interfaces.model import NewMailbox
 from tests.budget.counting import USER
 from tests.budget.jmap_budget_case import JmapBudgetTestCase

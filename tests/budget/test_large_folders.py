@@ -6,8 +6,8 @@ from unittest import mock
 
 from twisted.trial import unittest
 
-from sora.core import criteria as keys
 from sora.core.mailbox.view import SessionView
+from sora.core.search import criteria as keys
 from sora.mail.searching.columns import SearchColumnCache
 from sora.mail.searching.in_view import search_view, select_masked
 from sora.mail.searching.shared_search_cache import MailboxEdition

@@ -9,8 +9,8 @@ from twisted.internet.task import deferLater
 
 from sora.aio import start
 from sora.core.errors import Busy
-from sora.core.flags import SEEN, FlagChangeMode
 from sora.core.ids import AccountId, MailboxId
+from sora.core.mailbox.flags import SEEN, FlagChangeMode
 from sora.storage.interfaces.accounts import AccountChangeScope
 from sora.storage.interfaces.model import Actor, FlagChange, MailboxByName, NewMailbox
 from sora.storage.postgres.connection import batch, lock_turns

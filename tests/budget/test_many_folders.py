@@ -4,8 +4,8 @@ from typing import Any, Final
 
 from bench.servers.sora_database import ROWS_READ
 
-from sora.core.flags import SEEN, FlagChangeMode
 from sora.core.ids import MailboxId
+from sora.core.mailbox.flags import SEEN, FlagChangeMode
 from sora.mail.emails import account_view_cache
 from sora.mail.emails.account_view import AccountView
 from sora.storage.interfaces.model import FetchWant, FlagChange

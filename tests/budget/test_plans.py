@@ -10,11 +10,11 @@ from typing import Any, Final
 
 from twisted.internet.defer import Deferred
 
-from sora.core import criteria as keys
-from sora.core.criteria import SearchCriteria
-from sora.core.flags import DELETED, SEEN, FlagChangeMode
 from sora.core.ids import AccountId, BodyId, MailboxId, ModSeq, Uid
-from sora.core.uidset import UidSet
+from sora.core.mailbox.flags import DELETED, SEEN, FlagChangeMode
+from sora.core.mailbox.uidset import UidSet
+from sora.core.search import criteria as keys
+from sora.core.search.criteria import SearchCriteria
 from sora.storage.interfaces.model import Actor, FetchWant, FlagChange, MailboxByName, NewMailbox, RetryCheck
 from tests.contract.mail import new_message
 from tests.integration.database import DatabaseTests

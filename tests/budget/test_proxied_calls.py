@@ -11,7 +11,7 @@ from twisted.trial import unittest
 
 from sora.app.wiring.proxy_listeners import ProxyOnlyServer
 from sora.config.load import parse_configuration
-from sora.core.origin import UNKNOWN_ORIGIN
+from sora.core.network.origin import UNKNOWN_ORIGIN
 from sora.servers.proxy import pool as pools
 from tests.budget.call_counting import TOLERANCE, count_calls
 from tests.dialogs.connections import MemoryClient, MemoryTransport

@@ -4,8 +4,8 @@ from collections.abc import Iterable
 from random import Random
 from typing import Final
 
-from sora.core.flags import ANSWERED, FLAGGED, SEEN, FlagChangeMode
 from sora.core.ids import AccountId, ModSeq
+from sora.core.mailbox.flags import ANSWERED, FLAGGED, SEEN, FlagChangeMode
 from sora.storage.interfaces.model import FlagChange, NewMailbox
 from tests.contract.mail import new_message
 from tests.integration.database import DatabaseTests

@@ -2,8 +2,8 @@
 
 from typing import ClassVar
 
-from sora.core.quota import QuotaLimits
-from sora.core.rights import ALL_RIGHTS, RightsEdit
+from sora.core.mailbox.quota import QuotaLimits
+from sora.core.mailbox.rights import ALL_RIGHTS, RightsEdit
 from sora.storage.interfaces.model import NewMailbox, NewMessage
 from sora.storage.postgres.store import PostgresStore
 from tests.budget.counting import PASSWORD, USER, CountedTests

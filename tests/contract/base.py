@@ -7,9 +7,9 @@ uses only the interfaces, and waits for each answer.
 from collections.abc import Sequence
 from typing import Any
 
-from sora.core.flags import FlagChangeMode
 from sora.core.ids import AccountId, MailboxId
-from sora.core.quota import NO_LIMITS, QuotaLimits
+from sora.core.mailbox.flags import FlagChangeMode
+from sora.core.mailbox.quota import NO_LIMITS, QuotaLimits
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.model import (
     Actor,

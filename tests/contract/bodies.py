@@ -3,8 +3,8 @@
 import random
 
 from sora.aio import gather
-from sora.core.flags import DELETED
 from sora.core.ids import BodyId, ModSeq
+from sora.core.mailbox.flags import DELETED
 from sora.storage.interfaces.checks import KeptBodyRow
 from sora.storage.interfaces.model import FetchWant, InsertedMessage, PackWaiting
 from tests.contract.base import StoreContract

@@ -1,8 +1,8 @@
 """The contract of `DeletedMailStore`."""
 
 from sora.core.errors import NoSuchMailbox, OverQuota
-from sora.core.flags import DELETED, FLAGGED, SEEN, FlagChangeMode
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.flags import DELETED, FLAGGED, SEEN, FlagChangeMode
+from sora.core.mailbox.quota import QuotaLimits
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.deleted_mail import DELETED_MAIL_OWNER, DeletedMailboxRow
 from sora.storage.interfaces.model import FetchWant, MailboxRow, NewMailbox, PackedMessages

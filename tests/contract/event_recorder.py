@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from twisted.internet.defer import Deferred
 
-from sora.core.events import FeedEvent
+from sora.core.processes.events import FeedEvent
 
 EVENT_TIMEOUT = 60.0
 

@@ -3,8 +3,8 @@
 from sora.aio import gather
 from sora.core import limits
 from sora.core.errors import LimitReached, NoSuchMailbox
-from sora.core.flags import ANSWERED, DELETED, FLAGGED, SEEN, FlagChangeMode
 from sora.core.ids import MailboxId
+from sora.core.mailbox.flags import ANSWERED, DELETED, FLAGGED, SEEN, FlagChangeMode
 from sora.storage.interfaces.model import FlagChange
 from tests.contract.base import StoreContract
 from tests.contract.mail import new_message

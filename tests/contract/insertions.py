@@ -1,8 +1,8 @@
 """The contract of `MessageStore` for insertions of several messages at once, and for REPLACE."""
 
 from sora.core.errors import LimitReached, NoSuchMailbox, NoSuchMessage, SoraError, UidsExhausted
-from sora.core.flags import DELETED, SEEN
 from sora.core.ids import UID_MAX, MailboxId
+from sora.core.mailbox.flags import DELETED, SEEN
 from sora.storage.interfaces.model import FetchWant, MailboxByName
 from tests.contract.base import StoreContract
 from tests.contract.mail import message, new_message

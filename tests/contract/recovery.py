@@ -5,8 +5,8 @@ from datetime import UTC, datetime, timedelta
 from twisted.internet.defer import Deferred
 
 from sora.core.errors import NoSuchAccount, NoSuchMailbox, OverQuota
-from sora.core.events import FeedEvent, MailboxChanged
-from sora.core.flags import DELETED, FLAGGED, SEEN, FlagChangeMode
+from sora.core.mailbox.flags import DELETED, FLAGGED, SEEN, FlagChangeMode
+from sora.core.processes.events import FeedEvent, MailboxChanged
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import FetchWant, NewMailbox
 from sora.storage.interfaces.recovery import ALL_EXPUNGED, BEGINNING, ExpungedChoice

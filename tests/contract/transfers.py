@@ -2,8 +2,8 @@
 
 from sora.aio import gather
 from sora.core.errors import NoSuchMailbox, UidsExhausted
-from sora.core.flags import DELETED, FLAGGED, SEEN, FlagChangeMode
 from sora.core.ids import UID_MAX, MailboxId, ModSeq
+from sora.core.mailbox.flags import DELETED, FLAGGED, SEEN, FlagChangeMode
 from sora.storage.interfaces.model import FetchWant, MailboxByName
 from tests.contract.base import StoreContract
 

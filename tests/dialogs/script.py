@@ -45,7 +45,7 @@ from pathlib import Path
 
 import attrs
 
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.quota import QuotaLimits
 
 _STEP = re.compile(r"(?P<who>[CSXTJMN])(?P<number>\d*)(?P<how>[:~?*+!])(?: (?P<text>.*))?\Z")
 _REPEAT = re.compile(r"\{\{(.*?)\*(\d+)\}\}")

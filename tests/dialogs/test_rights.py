@@ -8,7 +8,7 @@ from typing import Any, ClassVar
 
 from twisted.trial import unittest
 
-from sora.core.rights import ALL_RIGHTS, LETTERS, RightsEdit
+from sora.core.mailbox.rights import ALL_RIGHTS, LETTERS, RightsEdit
 from tests.dialogs.script import Account, Dialog
 from tests.dialogs.world import MemoryDialogServer
 from tests.support.long import long_test

@@ -2,7 +2,7 @@
 
 from twisted.trial import unittest
 
-from sora.core.flags import SEEN, FlagChangeMode
+from sora.core.mailbox.flags import SEEN, FlagChangeMode
 from sora.mail.selected.mailbox_state_cache import MailboxStateCache
 from sora.mail.selected.message_changer import MessageChanger
 from sora.storage.interfaces.model import Actor, FlagChange, NewMessage

@@ -34,7 +34,7 @@ from twisted.internet import task
 
 from sora.app.wiring.relaying import make_carrier
 from sora.config.load import parse_configuration
-from sora.core.tls_context import make_client_context
+from sora.core.network.tls_context import make_client_context
 from sora.storage.interfaces.carrier import OutgoingLetter
 
 with imaplib.IMAP4_SSL("127.0.0.1", ssl_context=make_client_context(verify=False), timeout=60) as client:

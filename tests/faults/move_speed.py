@@ -11,7 +11,7 @@ from twisted.internet.utils import getProcessOutputAndValue
 
 from sora import aio
 from sora.core.errors import AccountMoved
-from sora.core.flags import SEEN, FlagChangeMode
+from sora.core.mailbox.flags import SEEN, FlagChangeMode
 from sora.mail.storing.append import make_object_key
 from sora.storage.packs import PackMember, make_pack_key
 from tests.contract.base import ADDRESS

@@ -19,7 +19,7 @@ from typing import Any, Final
 from twisted.trial import unittest
 
 from sora.app.control.client import ServerNotRunning, send_control_request
-from sora.core.process_requests import CLUSTER_STATUS, CONNECTIONS_KICK
+from sora.core.processes.process_requests import CLUSTER_STATUS, CONNECTIONS_KICK
 from tests.faults.network_hosts import NetworkHosts, can_create_hosts
 from tests.support.long import long_test
 from tests.support.needs import require

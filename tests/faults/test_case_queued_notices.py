@@ -11,8 +11,8 @@ from twisted.internet.defer import Deferred
 from twisted.trial import unittest
 
 from sora import aio
-from sora.core.events import AccountChanged, FeedEvent
-from sora.core.flags import SEEN, FlagChangeMode
+from sora.core.mailbox.flags import SEEN, FlagChangeMode
+from sora.core.processes.events import AccountChanged, FeedEvent
 from sora.storage.interfaces.model import Actor, FlagChange, NewMailbox
 from sora.storage.postgres.connection.change_page import ChangePage
 from sora.storage.postgres.schema.migrate import migrate_database

@@ -22,7 +22,7 @@ from sora.app.processes import memory_tuning
 from sora.app.processes.parsing_pool import ProcessStarter
 from sora.app.single_process import SingleProcessServer
 from sora.config.load import parse_configuration
-from sora.core.listening import TcpAddress
+from sora.core.network.listening import TcpAddress
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.protocols.sasl.passwords import hash_password
 from tests.integration.database import DatabaseTests

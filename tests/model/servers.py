@@ -6,7 +6,7 @@ from typing import Any
 from twisted.internet.defer import Deferred, fail
 
 from sora.core.errors import Busy, CommitUnknown, DatabaseUnavailable
-from sora.core.flags import join_flags
+from sora.core.mailbox.flags import join_flags
 from sora.mail.reading.body_reader import CachedBodyReader
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.model import FetchWant

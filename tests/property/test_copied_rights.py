@@ -4,7 +4,7 @@ import contextlib
 import random
 
 from sora.core.errors import MailboxExists, MailboxHasChildren, MailboxNameInvalid
-from sora.core.rights import RightsEdit, parse_right_words
+from sora.core.mailbox.rights import RightsEdit, parse_right_words
 from sora.storage.interfaces.model import Actor, MailboxRow, NewMailbox
 from tests.contract.base import HASH
 from tests.contract.store_cases import BlockingStoreCase

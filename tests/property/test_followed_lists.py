@@ -5,8 +5,8 @@ from typing import Any
 
 import attrs
 
-from sora.core.flags import DRAFT, FLAGGED, SEEN, FlagChangeMode
 from sora.core.mailbox import version
+from sora.core.mailbox.flags import DRAFT, FLAGGED, SEEN, FlagChangeMode
 from sora.mail.emails import account_view_cache, email_columns, email_list, view_changes
 from sora.mail.emails.account_view_cache import AccountViewCache
 from sora.servers.jmap.calls.kept_queries import KeptQueries

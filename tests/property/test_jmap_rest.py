@@ -7,7 +7,7 @@ from hypothesis import assume, example
 from hypothesis import strategies as some
 from twisted.trial import unittest
 
-from sora.core.text import fold_for_reader
+from sora.core.language.text import fold_for_reader
 from sora.mime.disposition import read_disposition_notification
 from sora.protocols.jmap.blob_data import read_new_blob, show_blob
 from sora.protocols.jmap.errors import SetError

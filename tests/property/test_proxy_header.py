@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.core import limits
-from sora.core.origin import ForwardedOrigin
+from sora.core.network.origin import ForwardedOrigin
 from sora.protocols.wire.proxy_header import ProxyHeaderMalformed, ProxyHeaderMissing, ProxyHeaderReader
 from tests.property.examples import check_property
 from tests.unit.protocols.wire.headers import CLIENT, CLIENT_6, SERVER, SERVER_6, binary, line, raw, value

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from twisted.internet.defer import Deferred
 from twisted.trial import unittest
 
-from sora.core.flags import DELETED, FlagChangeMode
+from sora.core.mailbox.flags import DELETED, FlagChangeMode
 from sora.storage.interfaces.model import Actor, FlagChange, MailboxByName
 from tests.dialogs.connections import MemoryClient
 from tests.dialogs.script import Account, Dialog, make_numbered_message

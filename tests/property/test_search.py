@@ -12,13 +12,13 @@ from twisted.internet import reactor
 from twisted.internet.defer import succeed
 from twisted.internet.task import Clock
 
-from sora.core import criteria as keys
 from sora.core import limits
-from sora.core.flags import FLAGGED
+from sora.core.language.text import fold_text
+from sora.core.language.word_patterns import WordMatch
+from sora.core.mailbox.flags import FLAGGED
+from sora.core.mailbox.uidset import UidSet
 from sora.core.mailbox.view import ExpungePolicy, SessionView
-from sora.core.text import fold_text
-from sora.core.uidset import UidSet
-from sora.core.word_patterns import WordMatch
+from sora.core.search import criteria as keys
 from sora.jobs.text_index import TextIndexer
 from sora.mail.reading.body_reader import CachedBodyReader
 from sora.mail.reading.part_reader import run_at_once

@@ -5,8 +5,8 @@ from collections.abc import Iterable
 
 from twisted.trial import unittest
 
-from sora.core.criteria import SearchField
-from sora.core.signature_tables import build_segment
+from sora.core.search.criteria import SearchField
+from sora.core.search.signature_tables import build_segment
 from sora.mime.describe import make_description
 from tests.property.altered_mail import make_altered_message
 from tests.property.odd_mail import corpus

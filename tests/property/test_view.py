@@ -5,11 +5,11 @@ from array import array
 from hypothesis import strategies as st
 from twisted.trial import unittest
 
-from sora.core.flags import FlagChangeMode
 from sora.core.mailbox import version
+from sora.core.mailbox.flags import FlagChangeMode
+from sora.core.mailbox.uidset import STAR, UidSet
 from sora.core.mailbox.version import MailboxVersion
 from sora.core.mailbox.view import ExpungePolicy, OwnStoreChange, SessionView
-from sora.core.uidset import STAR, UidSet
 from tests.property.examples import check_property
 
 ACTIONS = st.lists(

@@ -23,7 +23,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import Clock
 
 from sora.aio import start
-from sora.core.quota import NO_LIMITS, QuotaLimits
+from sora.core.mailbox.quota import NO_LIMITS, QuotaLimits
 from sora.mail.texts.text_reader import TextReader
 from sora.storage.postgres.connection.adapter import Rows
 from sora.storage.postgres.connection.change_page import ChangePage

@@ -14,7 +14,7 @@ from sora.config.load import SecretRequirement, parse_configuration
 from sora.config.model import Configuration
 from sora.config.outgoing import RelaySection
 from sora.core.errors import ConfigurationInvalid
-from sora.core.listening import TcpAddress
+from sora.core.network.listening import TcpAddress
 from sora.host.container.volumes import MOUNT_POINTS
 from tests.support.needs import require
 from tests.support.programs import environment

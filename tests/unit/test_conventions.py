@@ -41,7 +41,7 @@ class ConventionTests(unittest.SynchronousTestCase):
         self.assertEqual({name: modules for name, modules in importers.items() if modules}, {})
 
     def test_no_source_asks_a_path_in_a_way_that_hides_errors(self) -> None:
-        """`core/file_status.py` has the replacements. A directory's `entry` and an archive's `member` hide nothing."""
+        """`file_status.py` has the replacements. A directory's `entry` and an archive's `member` hide nothing."""
         sources = sorted((ROOT / "src/sora").rglob("*.py"))
         found = {path.name: calls for path in sources if (calls := HIDING_CALL.findall(path.read_text()))}
         self.assertEqual(found, {})

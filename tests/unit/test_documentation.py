@@ -17,7 +17,7 @@ from sora.config.model import Configuration
 from sora.config.servers import TIMEOUTS, ServerSection
 from sora.config.setting import NestedTable, list_settings
 from sora.core.errors import ConfigurationInvalid
-from sora.core.listening import TcpAddress
+from sora.core.network.listening import TcpAddress
 from sora.protocols.imap import states
 from sora.servers.imap.table import COMMANDS
 from sora.servers.user_api.table import OPERATIONS as USER_OPERATIONS

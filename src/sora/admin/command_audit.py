@@ -31,7 +31,7 @@ from sora.core.errors import SoraError, Temporary
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
-    from sora.core.process_requests import CallingCommand
+    from sora.core.processes.process_requests import CallingCommand
     from sora.storage.interfaces.mail_store import MailStore
 
 OUTCOME_TIMEOUT: Final = 10.0

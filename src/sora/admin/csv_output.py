@@ -4,7 +4,7 @@ import io
 import sys
 from collections.abc import Iterable
 
-from sora.core.csv_rows import BYTE_ORDER_MARK, format_csv_rows
+from sora.core.formats.csv_rows import BYTE_ORDER_MARK, format_csv_rows
 
 
 class CsvTable:

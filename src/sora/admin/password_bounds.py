@@ -7,7 +7,7 @@ import click
 
 from sora.admin.parameters import make_callback, parse_network
 from sora.auth.usable_credentials import PROTOCOLS
-from sora.core.units import parse_duration
+from sora.core.formats.units import parse_duration
 
 DAYS_MAX: Final = 100 * 366
 

@@ -19,7 +19,7 @@ import attrs
 import click
 
 from sora.admin.audit_rules import UnrecordedOption
-from sora.core.control_characters import make_plain_line
+from sora.core.formats.control_characters import make_plain_line
 
 if TYPE_CHECKING:
     from sora.storage.interfaces.authors import CredentialAuthor

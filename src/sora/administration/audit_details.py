@@ -83,7 +83,7 @@ def _format_member(value: Any) -> str:
     if isinstance(value, tuple):
         return ":".join([_format_member(part).replace(":", "%3A") for part in value])
     if isinstance(value, frozenset):
-        from sora.core.rights import format_rights
+        from sora.core.mailbox.rights import format_rights
 
         return format_rights(value)
     if isinstance(value, datetime):

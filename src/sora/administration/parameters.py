@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import attrs
 
-from sora.core import account_name
+from sora.core.accounts import account_name
 from sora.core.errors import AddressInvalid
 from sora.rest.operation import path, query
 from sora.rest.value_kinds import AuditRule, ValueRole, integer, make_address_refusal, text, without_length

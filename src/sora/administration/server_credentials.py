@@ -12,7 +12,7 @@ import attrs
 
 from sora.administration.caller import AdministrationCaller, ApiServices
 from sora.administration.cells import ask_reachable_cells, list_domain_services
-from sora.core.access_kinds import AccessKind
+from sora.core.accounts.access_kinds import AccessKind
 from sora.mail.access.entries import UNKNOWN_MAKER, AccessEntry, make_entry
 from sora.rest.problem import RequestProblem
 from sora.storage.interfaces.accounts import AccountRow

@@ -8,7 +8,7 @@ import attrs
 from sora.administration.caller import AdministrationCaller, ApiServices
 from sora.core.errors import LimitReached
 from sora.core.ids import AccountId, BodyId
-from sora.core.sliced_work import iterate_slices
+from sora.core.toolkit.sliced_work import iterate_slices
 from sora.storage.interfaces.deliveries import DeliveryQuery
 from sora.storage.interfaces.removals import Arrival, StoredCopy
 

@@ -27,9 +27,9 @@ from sora.app.roles import ProcessPlan, ProcessRoles, RoleName
 from sora.app.wiring.startup_retry import retry_while_starting
 from sora.auth.throttle import ThrottleFact
 from sora.config.model import Configuration
-from sora.core import process_requests as requests
 from sora.core.errors import ConfigurationInvalid, SoraError
-from sora.core.process_requests import RequestMessage
+from sora.core.processes import process_requests as requests
+from sora.core.processes.process_requests import RequestMessage
 from sora.embedded.orphaned import EmbeddedPostgresBond
 from sora.net.turns import schedule_turns
 from sora.observe import log as server_log

@@ -10,11 +10,11 @@ from twisted.internet.interfaces import IReactorFromThreads, IReactorTime
 from sora import aio
 from sora.app.control.client import ControlRequestRefused, send_control_request
 from sora.auth.sessions import TokenHolder
-from sora.core.bounded_cache import BoundedCache
 from sora.core.errors import Impossible
 from sora.core.ids import AccountId
-from sora.core.process_requests import ProcessRequest
-from sora.self_service.connections import OpenConnections, find_open_connections
+from sora.core.processes.process_requests import ProcessRequest
+from sora.core.toolkit.bounded_cache import BoundedCache
+from sora.mail.access.connections import OpenConnections, find_open_connections
 
 _ANSWER_LIFETIME: Final = 2.0
 """Seconds for which an answer is used again: each question makes all workers look at all their connections."""

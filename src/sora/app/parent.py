@@ -34,9 +34,9 @@ from sora.app.wiring.storage import open_for_parent
 from sora.auth.shared_login_cache import compute_size
 from sora.config.model import Configuration
 from sora.config.servers import JOBS_PROCESS_TYPES, METRICS, SINGLE_PROCESS_TYPES
-from sora.core import process_requests as requests
 from sora.core.errors import SoraError
-from sora.core.process_requests import NoDetails, ProcessRequest, RequestMessage
+from sora.core.processes import process_requests as requests
+from sora.core.processes.process_requests import NoDetails, ProcessRequest, RequestMessage
 from sora.mail.searching import shared_search_cache
 from sora.observe import metric_sums, metrics
 from sora.observe.meters import Snapshot, set_total

@@ -10,7 +10,7 @@ import attrs
 from sora.config.model import Configuration
 from sora.config.servers import ServerSection
 from sora.core.errors import ConfigurationInvalid
-from sora.core.listening import TcpAddress
+from sora.core.network.listening import TcpAddress
 from sora.net.listeners import TakenAddressComplaint, bind_socket
 
 EXTRA_SERVER: Final = ServerSection(name="pop3", type="pop3", addr="127.0.0.1:1110")

@@ -21,7 +21,7 @@ from sora.app.wiring.proxy_listeners import FactReporter, ProxyListeners, ProxyO
 from sora.auth.throttle import FactListener
 from sora.config.host_role import HostRole, find_host_role
 from sora.config.model import Configuration
-from sora.core.process_requests import BEGIN_COMMAND, RequestMessage
+from sora.core.processes.process_requests import BEGIN_COMMAND, RequestMessage
 from sora.observe.meters import Snapshot
 
 if TYPE_CHECKING:

@@ -32,10 +32,10 @@ from sora.app.shared_state.nodes import ClusterNodes
 from sora.app.wiring.certificates import CertificateExpiryMetrics
 from sora.config.model import Configuration
 from sora.config.servers import HTTP_API
-from sora.core import process_requests as requests
 from sora.core.errors import ConfigurationInvalid, SoraError
-from sora.core.process_requests import RequestMessage
-from sora.core.readiness import NodeState, Readiness
+from sora.core.processes import process_requests as requests
+from sora.core.processes.process_requests import RequestMessage
+from sora.core.processes.readiness import NodeState, Readiness
 from sora.embedded.postgres import EmbeddedPostgres
 from sora.observe import log as server_log
 from sora.observe import metric_sums, metrics

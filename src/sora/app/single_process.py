@@ -15,7 +15,7 @@ from sora.app.shared_state.saved_sign_ins import SavedSignIns
 from sora.app.wiring.startup_retry import retry_while_starting
 from sora.auth.shared_login_cache import compute_size
 from sora.config.model import Configuration
-from sora.core.process_requests import RequestMessage
+from sora.core.processes.process_requests import RequestMessage
 from sora.observe.meters import Snapshot
 from sora.storage.postgres.connection.change_page import ChangePage
 

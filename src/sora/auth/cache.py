@@ -11,8 +11,8 @@ from hashlib import blake2b
 from typing import Final
 
 from sora.auth.shared_login_cache import DIGEST_SIZE, LIFETIME_MAX, SharedLoginCache, compute_size
+from sora.core.accounts.password_marker import is_marker
 from sora.core.ids import AccountId
-from sora.core.password_marker import is_marker
 from sora.storage.interfaces.accounts import StoredCredentialHash
 
 CachedLogin = tuple[bytes, int, float]

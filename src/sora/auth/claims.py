@@ -12,7 +12,7 @@ from typing import Final
 import attrs
 import idna
 
-from sora.core import address as addresses
+from sora.core.addressing import address as addresses
 from sora.core.errors import AddressInvalid, AuthorizationFailed
 
 MASTER_NAME_PATTERN: Final = re.compile(r"[a-z0-9](?:[a-z0-9._-]{0,62}[a-z0-9])?\Z")

@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 import attrs
 
-from sora.core.encoding import encode_base64url
+from sora.core.formats.encoding import encode_base64url
 
 ALGORITHMS: Final = (-8, -7, -257)
 """EdDSA, ES256 and RS256, by their numbers in COSE."""

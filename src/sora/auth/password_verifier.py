@@ -14,8 +14,8 @@ from sora.auth.cache import VerifiedCache
 from sora.auth.hashing_pool import HashingPriority, HashingRequester, HashingRunner
 from sora.auth.refused_passwords import RefusedPasswords
 from sora.auth.scram_keys import ProofVerifier
+from sora.core.accounts.password_marker import is_marker
 from sora.core.errors import Busy, SoraError
-from sora.core.password_marker import is_marker
 from sora.observe.server_metrics import FAILURE, PASSWORD_CHECKS, SUCCESS
 from sora.protocols.sasl import passwords
 from sora.protocols.sasl.scram import make_stored_keys

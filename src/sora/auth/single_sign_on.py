@@ -19,8 +19,8 @@ import attrs
 from sora.auth.issuer_keys import DocumentFetcher, IssuerKeys, make_discovery_url
 from sora.auth.tokens import ClaimRefused, RequiredClaims, SignedTokenVerifier, TokenIdentity, TokenRefused
 from sora.config.oauth import ALGORITHMS, SingleSignOnSection
-from sora.core.encoding import encode_base64url
 from sora.core.errors import Busy, Corrupt, IssuerUnavailable
+from sora.core.formats.encoding import encode_base64url
 from sora.storage.interfaces.single_sign_on import LinkPurpose
 from sora.storage.seal import KeyRing, SealingKeyMissing, open_sealed_object, seal_object
 

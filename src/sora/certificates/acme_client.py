@@ -29,7 +29,7 @@ from josepy.jwk import JWK
 
 from sora import __version__
 from sora.certificates.authority_errors import AuthorityRefused, AuthorityUnavailable
-from sora.outbound.web_client import parse_retry_after
+from sora.transport.web_client import parse_retry_after
 
 TIMEOUT: Final = 20
 """Seconds until an authority must begin to respond."""

@@ -11,7 +11,7 @@ from sora.aio import Reactor
 from sora.certificates.pair import CertificatePair, make_pair_path
 from sora.certificates.schedule import HostAttempt, attempt_directly
 from sora.certificates.vault import PrivateKeyVault
-from sora.core.file_status import is_regular_file
+from sora.core.system.file_status import is_regular_file
 from sora.storage.disk.file_writing import replace_file
 from sora.storage.interfaces.certificates import CertificateRow, CertificateStore
 

@@ -34,7 +34,7 @@ from sora.cluster.membership_messages import MembershipMessage
 from sora.cluster.questions import ANSWER, QUESTION, NodeQuestions
 from sora.cluster.sealed_messenger import MessageContent, SealedMessenger
 from sora.core.errors import ConfigurationInvalid
-from sora.core.listening import TcpAddress
+from sora.core.network.listening import TcpAddress
 from sora.observe import metrics
 
 TICK: Final = 0.1

@@ -10,7 +10,7 @@ import attrs
 
 from sora.config.kinds import PATH, TEXT, SettingKind, ValueOrigin
 from sora.config.setting import setting
-from sora.core.file_status import is_regular_file
+from sora.core.system.file_status import is_regular_file
 
 PICTURE_SIZE_MAX: Final = 500_000
 """Bytes of a logo or an icon."""

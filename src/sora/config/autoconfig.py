@@ -7,7 +7,7 @@ import attrs
 
 from sora.config.kinds import HOST_NAME, SERVICE, TEXT, SettingKind, ValueOrigin, list_of
 from sora.config.setting import setting
-from sora.core.mail_service import MailService
+from sora.core.network.mail_service import MailService
 
 
 def _read_dkim_name(value: Any, origin: ValueOrigin) -> str:

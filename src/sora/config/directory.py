@@ -27,7 +27,7 @@ from sora.config.kinds import (
 from sora.config.locate import TomlKey
 from sora.config.secret import Secret
 from sora.config.setting import setting, table
-from sora.core.account_name import normalize_domain
+from sora.core.accounts.account_name import normalize_domain
 from sora.core.errors import AddressInvalid
 
 

@@ -11,14 +11,15 @@ from typing import Any, Final
 import attrs
 
 from sora.config.secret import MASK, Secret
-from sora.core import log_output, units
-from sora.core.address import normalize_domain_name
-from sora.core.encoding import decode_file_text
+from sora.core.addressing.address import normalize_domain_name
 from sora.core.errors import AddressInvalid
-from sora.core.file_status import is_regular_file
-from sora.core.listening import parse_address
-from sora.core.log_output import LogDestination
-from sora.core.mail_service import MailService, parse_service
+from sora.core.formats import units
+from sora.core.formats.encoding import decode_file_text
+from sora.core.network.listening import parse_address
+from sora.core.network.mail_service import MailService, parse_service
+from sora.core.system import log_output
+from sora.core.system.file_status import is_regular_file
+from sora.core.system.log_output import LogDestination
 
 SHOWN_MAX: Final = 60
 """Characters of an invalid value that the error repeats."""

@@ -46,8 +46,8 @@ from sora.config.storage import (
 )
 from sora.config.tls import TlsSection
 from sora.core.errors import ConfigurationInvalid
-from sora.core.listening import TcpAddress
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.quota import QuotaLimits
+from sora.core.network.listening import TcpAddress
 
 
 def make_default_servers() -> dict[str, ServerSection]:

@@ -35,7 +35,7 @@ from sora.config.secret import Secret
 from sora.config.setting import setting, table, tables
 from sora.config.tls import CertificateFilesSection
 from sora.core import limits
-from sora.core.listening import Address, parse_address
+from sora.core.network.listening import Address, parse_address
 
 METRICS: Final = "metrics"
 HTTP_API: Final = "http_api"

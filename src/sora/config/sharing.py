@@ -4,7 +4,7 @@ import attrs
 
 from sora.config.kinds import BOOLEAN, DURATION, SIZE, SWITCH, TEXT, choice, in_range, integer, list_of
 from sora.config.setting import setting
-from sora.core.quota import TRASH_MARGIN
+from sora.core.mailbox.quota import TRASH_MARGIN
 
 _COUNT_MAX = 2**53
 

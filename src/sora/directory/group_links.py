@@ -1,6 +1,6 @@
 """Links and releases one group on an operator's word, where a sync would have to guess."""
 
-from sora.core.account_name import normalize_account_name
+from sora.core.accounts.account_name import normalize_account_name
 from sora.core.errors import AccountExists, DirectoryUnavailable, Impossible, NoSuchAccount
 from sora.directory.group_plan import list_members
 from sora.directory.people import DirectoryGroup, make_group_name

@@ -16,7 +16,7 @@ from uuid import UUID, uuid4
 
 import attrs
 
-from sora.core.account_states import AccountState
+from sora.core.accounts.account_states import AccountState
 from sora.core.ids import AccountId, PermanentId
 from sora.directory.people import DirectoryGroup, DirectoryListing
 from sora.directory.sync_plan import LOSSES_ALWAYS_ALLOWED, SyncBrake

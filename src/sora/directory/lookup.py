@@ -8,9 +8,8 @@ from twisted.logger import Logger
 
 from sora import aio
 from sora.aio import returns_deferred
-from sora.core.account_states import AccountKind
-from sora.core.address import CATCH_ALL
-from sora.core.bounded_cache import BoundedCache
+from sora.core.accounts.account_states import AccountKind
+from sora.core.addressing.address import CATCH_ALL
 from sora.core.errors import (
     AccountExists,
     AccountMoved,
@@ -19,7 +18,8 @@ from sora.core.errors import (
     DirectoryUnavailable,
     SoraError,
 )
-from sora.core.quota import QuotaRoom
+from sora.core.mailbox.quota import QuotaRoom
+from sora.core.toolkit.bounded_cache import BoundedCache
 from sora.directory.people import DirectoryPerson, select_addresses
 from sora.directory.sync_plan import describe_contest, drop_contested
 from sora.directory.user_directory import AWAY_TEXT, UserDirectory

@@ -10,12 +10,12 @@ from urllib.parse import quote_from_bytes
 
 import attrs
 
-from sora.core.account_name import normalize_account_name, parse_new_address
-from sora.core.address import CATCH_ALL
-from sora.core.control_characters import replace_control_characters
+from sora.core.accounts.account_name import normalize_account_name, parse_new_address
+from sora.core.accounts.password_marker import make_marker
+from sora.core.addressing.address import CATCH_ALL
 from sora.core.errors import AddressInvalid
-from sora.core.password_marker import make_marker
-from sora.core.units import parse_size
+from sora.core.formats.control_characters import replace_control_characters
+from sora.core.formats.units import parse_size
 
 NAME_MAX: Final = 200
 """Characters of a person's name that are kept."""

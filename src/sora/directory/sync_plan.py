@@ -5,9 +5,9 @@ from typing import Final
 
 import attrs
 
-from sora.core.account_states import AccountKind, AccountState
+from sora.core.accounts.account_states import AccountKind, AccountState
+from sora.core.accounts.password_marker import UNKNOWN_STAMP, make_marker
 from sora.core.ids import AccountId
-from sora.core.password_marker import UNKNOWN_STAMP, make_marker
 from sora.directory.people import DirectoryPerson, make_password_stamp
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.directory_links import AppliedValues, LinkedAccount

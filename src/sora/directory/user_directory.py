@@ -10,11 +10,11 @@ from sora.aio import Reactor
 from sora.auth.password_verifier import PasswordUnusable
 from sora.auth.refused_passwords import RefusedPasswords
 from sora.config.directory import DirectorySection
-from sora.core.account_states import AccountKind, AccountState
-from sora.core.bounded_cache import BoundedCache
+from sora.core.accounts.account_states import AccountKind, AccountState
+from sora.core.accounts.password_marker import get_person_id, is_marker
 from sora.core.errors import AccountExists, DirectoryUnavailable, Impossible
 from sora.core.ids import AccountId
-from sora.core.password_marker import get_person_id, is_marker
+from sora.core.toolkit.bounded_cache import BoundedCache
 from sora.directory.account_editor import LinkedAccountEditor, find_account_link
 from sora.directory.client import DirectoryClient
 from sora.directory.people import DirectoryPerson, PasswordVerdict, select_addresses

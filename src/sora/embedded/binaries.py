@@ -20,7 +20,7 @@ import attrs
 from twisted.logger import Logger
 
 from sora.core.errors import ConfigurationInvalid
-from sora.core.file_status import is_folder, is_link, is_regular_file
+from sora.core.system.file_status import is_folder, is_link, is_regular_file
 from sora.embedded.home import SystemAccount, remove_tree
 from sora.storage.disk.root_access import FileOwner, act_as, find_last_owner
 

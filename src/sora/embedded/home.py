@@ -24,7 +24,7 @@ import attrs
 from twisted.logger import Logger
 
 from sora.core.errors import ConfigurationInvalid
-from sora.core.file_status import is_folder, is_present
+from sora.core.system.file_status import is_folder, is_present
 from sora.embedded import status as cluster_status
 from sora.storage.disk.file_writing import replace_file
 from sora.storage.disk.root_access import (

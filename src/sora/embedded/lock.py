@@ -9,7 +9,7 @@ from typing import IO, Final
 
 from sora.aio import Reactor, sleep
 from sora.core.errors import ConfigurationInvalid
-from sora.core.file_status import is_present
+from sora.core.system.file_status import is_present
 from sora.storage.disk.root_access import act_as_owner
 
 LOCK_FILE: Final = "postgres.lock"

@@ -27,7 +27,7 @@ from twisted.python.failure import Failure
 
 from sora.aio import Reactor, gather, run_in_thread, sleep
 from sora.core.errors import ConfigurationInvalid, SoraError
-from sora.core.file_status import is_folder
+from sora.core.system.file_status import is_folder
 from sora.embedded import startup
 from sora.embedded import status as cluster_status
 from sora.embedded.binaries import PostgresBinaries

@@ -10,7 +10,7 @@ from typing import Final
 
 import attrs
 
-from sora.core.file_status import is_folder, is_present
+from sora.core.system.file_status import is_folder, is_present
 from sora.storage.disk.root_access import FileOwner, act_as, act_in, find_last_owner
 
 PORT: Final = 5432

@@ -19,10 +19,10 @@ from sora.config.servers import HTTP_API, MAIL
 from sora.config.storage import is_local_host
 from sora.config.tls import CertificateFilesSection
 from sora.core.errors import ConfigurationInvalid
-from sora.core.file_status import is_folder, is_present, is_regular_file
-from sora.core.listening import UnixAddress
-from sora.core.log_output import LogDestination, parse_log_output
-from sora.core.units import QUOTA_MIN
+from sora.core.formats.units import QUOTA_MIN
+from sora.core.network.listening import UnixAddress
+from sora.core.system.file_status import is_folder, is_present, is_regular_file
+from sora.core.system.log_output import LogDestination, parse_log_output
 from sora.storage.postgres.connection import trust
 
 if TYPE_CHECKING:
@@ -205,7 +205,7 @@ def _check_authorities(configuration: Configuration) -> Iterator[ConfigurationRe
         if file is None:
             continue
         # Few configurations name such a file, and this import takes longer than all other checks.
-        from sora.core.tls_context import make_client_context
+        from sora.core.network.tls_context import make_client_context
 
         try:
             make_client_context(ca_file=file)

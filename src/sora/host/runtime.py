@@ -10,7 +10,7 @@ from datetime import UTC, date, datetime
 from pathlib import Path
 from typing import Final
 
-from sora.core.file_status import is_present
+from sora.core.system.file_status import is_present
 
 _RECORD: Final = "fetched.json"
 """`scripts/fetch_python.py` leaves this file in the folder of its Python."""

@@ -6,8 +6,8 @@ from typing import Final
 
 from twisted.internet.interfaces import IReactorTime
 
-from sora.core.events import FeedEvent, FeedLost, FeedUrgency, MailboxFeedEvent
 from sora.core.ids import MailboxId
+from sora.core.processes.events import FeedEvent, FeedLost, FeedUrgency, MailboxFeedEvent
 from sora.storage.interfaces.mail_store import ChangeFeed
 from sora.storage.interfaces.model import RecentChanges
 

@@ -6,7 +6,7 @@ from typing import Final
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
-from sora.core.kernel_clock import read_confirmed_time
+from sora.core.system.kernel_clock import read_confirmed_time
 from sora.jobs.worker import BackgroundWorker
 from sora.storage.interfaces.clock import ClockState, DatabaseClock
 

@@ -14,7 +14,7 @@ from twisted.logger import Logger
 
 from sora import aio
 from sora.core.errors import SoraError, Temporary
-from sora.core.events import FeedUrgency
+from sora.core.processes.events import FeedUrgency
 from sora.jobs.worker import BackgroundWorker
 from sora.observe import metrics, storage_metrics
 from sora.storage.interfaces.accounts import AccountStore

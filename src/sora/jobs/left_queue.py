@@ -16,7 +16,7 @@ import attrs
 from twisted.internet.interfaces import IReactorTime
 
 from sora.core.errors import Corrupt
-from sora.core.file_status import is_present
+from sora.core.system.file_status import is_present
 from sora.jobs.item_guard import ObjectAccess
 from sora.jobs.worker import BackgroundWorker
 from sora.storage.interfaces.outbox import DsnOptions, NewOutgoing, OutgoingQueue, OutgoingReason

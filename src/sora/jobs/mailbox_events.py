@@ -9,7 +9,7 @@ from twisted.logger import Logger
 
 from sora import aio
 from sora.core.errors import Temporary
-from sora.core.events import FeedEvent, FeedLost, FeedUrgency, ScriptEventQueued
+from sora.core.processes.events import FeedEvent, FeedLost, FeedUrgency, ScriptEventQueued
 from sora.jobs.worker import BackgroundWorker, compute_backoff
 from sora.mail.filtering.event_filing import EventScriptRunner
 from sora.storage.interfaces.mail_store import ChangeFeed

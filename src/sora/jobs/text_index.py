@@ -8,9 +8,9 @@ from typing import Final
 from twisted.internet.interfaces import IReactorTime
 
 from sora.core import limits
-from sora.core.card_text import has_cards
 from sora.core.ids import MailboxId
-from sora.core.text import fold_for_reader, remove_unread
+from sora.core.language.card_text import has_cards
+from sora.core.language.text import fold_for_reader, remove_unread
 from sora.jobs.changed_mailboxes import ChangedMailboxes
 from sora.jobs.worker import BackgroundWorker
 from sora.mail.reading.part_reader import BackgroundRunner, run_at_once
@@ -28,7 +28,7 @@ _TIDY_INTERVAL: Final = 3_600.0
 
 def build_folded_segment(joined: bytes, sizes: Sequence[int | None]) -> bytes:
     """Return the bits of a segment as `build_segment` does, for the words of both foldings."""
-    from sora.core.signature_tables import build_segment
+    from sora.core.search.signature_tables import build_segment
 
     texts: list[bytes | None] = []
     end = 0

@@ -15,7 +15,8 @@ from twisted.logger import Logger
 
 from sora import aio
 from sora.core.errors import SoraError
-from sora.core.events import (
+from sora.core.ids import AccountId, MailboxId
+from sora.core.processes.events import (
     AccountFeedEvent,
     FeedEvent,
     FeedLost,
@@ -25,7 +26,6 @@ from sora.core.events import (
     PushSubscribed,
     get_objects_feed_id,
 )
-from sora.core.ids import AccountId, MailboxId
 from sora.jobs.worker import BackgroundWorker, compute_backoff
 from sora.protocols.jmap.object_ids import ObjectKind, write_id
 from sora.protocols.jmap.state_changes import choose_types, find_changed_states, group_states

@@ -11,10 +11,10 @@ from typing import Any, Final, cast
 
 import attrs
 
+from sora.core.accounts.password_marker import get_person_id, is_marker
 from sora.core.errors import AccountExists, Impossible, NoSuchScript
 from sora.core.ids import AccountId, PermanentId
-from sora.core.password_marker import get_person_id, is_marker
-from sora.core.value import value
+from sora.core.toolkit.value import value
 from sora.storage.interfaces.accounts import AccountRow, describe_given_up_address
 from sora.storage.interfaces.contacts import (
     FIRST_BOOK,

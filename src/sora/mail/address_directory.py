@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from sora.core import address as addresses
-from sora.core.address import DETAIL_SEPARATOR, find_released_address, parse_recipient
+from sora.core.addressing import address as addresses
+from sora.core.addressing.address import DETAIL_SEPARATOR, find_released_address, parse_recipient
 from sora.core.errors import (
     AccountExists,
     AddressInherited,

@@ -5,8 +5,8 @@ from typing import Any, Final
 
 import attrs
 
-from sora.core.access_kinds import AccessDirection, AccessKind
-from sora.core.address import format_names
+from sora.core.accounts.access_kinds import AccessDirection, AccessKind
+from sora.core.addressing.address import format_names
 from sora.core.ids import AccountId
 from sora.mail.access.entries import select_entries
 from sora.mail.access.listing import AccessListing

@@ -12,7 +12,7 @@ from typing import Final
 
 import attrs
 
-from sora.core.account_states import AccountKind, AccountState
+from sora.core.accounts.account_states import AccountKind, AccountState
 from sora.core.errors import Impossible
 from sora.core.ids import AccountId
 from sora.mail.filtering.running_scripts import set_script_aside

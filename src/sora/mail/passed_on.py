@@ -22,7 +22,7 @@ from typing import Final
 
 import attrs
 
-from sora.core.address import parse_recipient, write_envelope_address
+from sora.core.addressing.address import parse_recipient, write_envelope_address
 from sora.core.errors import AddressInvalid, NotPermitted
 from sora.mime.originators import OriginatorsInvalid, read_originators
 from sora.storage.interfaces.accounts import AddressLookup

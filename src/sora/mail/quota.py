@@ -9,10 +9,10 @@ from typing import Final
 
 from twisted.logger import Logger
 
-from sora.core import address as addresses
+from sora.core.addressing import address as addresses
 from sora.core.errors import AddressInvalid, NoSuchAccount, NotPermitted
 from sora.core.ids import AccountId
-from sora.core.quota import QuotaFillChange, QuotaLimits, QuotaUsage
+from sora.core.mailbox.quota import QuotaFillChange, QuotaLimits, QuotaUsage
 from sora.mail.address_directory import read_holder
 from sora.observe import metrics
 from sora.storage.interfaces.accounts import AccountStore

@@ -13,7 +13,7 @@ from secrets import token_hex
 from typing import Final
 from urllib.parse import quote
 
-from sora.core.address import normalize_domain_name
+from sora.core.addressing.address import normalize_domain_name
 from sora.core.errors import AddressInvalid
 from sora.mime import decode, headers, parameters
 from sora.mime.addresses import Address, parse_addresses

@@ -3,7 +3,7 @@
 from abc import abstractmethod
 from typing import Final
 
-from sora.core.origin import ForwardedOrigin
+from sora.core.network.origin import ForwardedOrigin
 from sora.net.client_connection import ClientConnection
 from sora.net.connection_limits import CloseReason
 from sora.protocols.lmtp.commands import format_close_reason, reply

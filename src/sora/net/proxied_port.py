@@ -14,7 +14,7 @@ from zope.interface import implementer
 
 from sora.aio import Reactor
 from sora.core import limits
-from sora.core.origin import ForwardedOrigin
+from sora.core.network.origin import ForwardedOrigin
 from sora.net.connection_limits import TrustedProxies
 from sora.net.lean_port import LeanPort
 from sora.protocols.wire import proxy_header

@@ -17,7 +17,7 @@ import attrs
 from twisted.logger import Logger
 
 from sora.core.limits import DEBUG_TIME_MAX
-from sora.core.process_requests import CommandLines
+from sora.core.processes.process_requests import CommandLines
 from sora.observe.tally import ClientTally, TalliedClient
 
 REPEATS_MAX: Final = 60

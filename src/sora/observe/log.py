@@ -22,7 +22,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from sora.config.log import FACILITIES, LoggingSection
-from sora.core.log_output import LogDestination, LogOutput, parse_log_output
+from sora.core.system.log_output import LogDestination, LogOutput, parse_log_output
 from sora.observe import log_formats
 from sora.observe.log_formats import LogRecord, RecordFormatter
 from sora.observe.outlets import StreamOutlet, open_outlet

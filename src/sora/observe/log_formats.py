@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import attrs
 
-from sora.core.value import value
+from sora.core.toolkit.value import value
 
 PROGRAM: Final = "sora"
 _SEVERITIES: Final = {"debug": 7, "info": 6, "warn": 4, "error": 3, "critical": 2}

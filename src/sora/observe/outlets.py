@@ -9,7 +9,7 @@ import sys
 from collections.abc import Sequence
 from typing import Final, Protocol, TextIO
 
-from sora.core.log_output import LogDestination, LogOutput
+from sora.core.system.log_output import LogDestination, LogOutput
 
 DEV_LOG: Final = "/dev/log"
 JOURNAL: Final = "/run/systemd/journal/socket"

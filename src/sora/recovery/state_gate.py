@@ -19,8 +19,8 @@ from twisted.logger import Logger
 from sora import aio
 from sora.aio import Reactor, returns_deferred
 from sora.core.errors import AddressPassesOn, ConfigurationInvalid, NothingKept, ObjectStoreUnavailable
-from sora.core.events import EVERYONE_FEED_ID
-from sora.core.quota import QuotaRoom
+from sora.core.mailbox.quota import QuotaRoom
+from sora.core.processes.events import EVERYONE_FEED_ID
 from sora.recovery.journal.fence import JournalFence
 from sora.recovery.states import (
     SHORT_WAIT,

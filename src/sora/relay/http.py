@@ -10,8 +10,7 @@ from twisted.web.iweb import IAgentEndpointFactory
 
 from sora.aio import Reactor, returns_deferred, start, timeout
 from sora.config.filters import SpamTrainingSection
-from sora.core.tls_context import describe_tls_error
-from sora.outbound.web_client import LimitedWebClient, WebAnswer, find_cause
+from sora.core.network.tls_context import describe_tls_error
 from sora.storage.interfaces.carrier import (
     CarrierAccepted,
     CarrierPostponed,
@@ -19,6 +18,7 @@ from sora.storage.interfaces.carrier import (
     CarrierUnreachable,
     OutgoingLetter,
 )
+from sora.transport.web_client import LimitedWebClient, WebAnswer, find_cause
 
 _ANSWER_MAX: Final = 4_096
 _TEMPORARY_CODES: Final = frozenset((401, 403, 408, 425, 429))

@@ -7,7 +7,7 @@ from typing import Final
 import attrs
 
 from sora import aio
-from sora.core.access_kinds import SERVER_KINDS, AccessKind
+from sora.core.accounts.access_kinds import SERVER_KINDS, AccessKind
 from sora.core.errors import NoSuchAccount, NotPermitted
 from sora.mail.access.ending import end_entry
 from sora.mail.access.entries import AccessEntry

@@ -13,9 +13,10 @@ from sora.auth.new_password import PasswordHasher
 from sora.auth.sessions import REQUEST_SESSION, TokenHolder, TokenSessions
 from sora.auth.sign_in_gate import SignInGate
 from sora.auth.tokens import TokenRefused
-from sora.core.bounded_cache import BoundedCache
 from sora.core.errors import AuthenticationFailed
 from sora.core.ids import AccountId, MailboxId, PermanentId
+from sora.core.toolkit.bounded_cache import BoundedCache
+from sora.mail.access.connections import OpenConnections
 from sora.mail.delivery.forwards import ForwardRules
 from sora.mail.filtering.compiled_scripts import ScriptUseCases
 from sora.mail.mailbox.mailboxes import MailboxUseCases
@@ -34,7 +35,6 @@ from sora.observe.server_metrics import CommandFailure, count_command
 from sora.observe.tally import CLIENT_NAME_MAX, ClientTally, RequestTallies, TalliedClient
 from sora.observe.tenant_metrics import TENANTS
 from sora.self_service.client_presence import ClientPresence
-from sora.self_service.connections import OpenConnections
 from sora.storage.interfaces.accounts import AccountStore
 from sora.storage.interfaces.api_keys import ApiKeyStore
 from sora.storage.interfaces.audit_trail import AuditTrail, make_change_event

@@ -11,9 +11,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
-from sora.core import flags
-from sora.core.address import parse_recipient
-from sora.core.criteria import (
+from sora.core.addressing.address import parse_recipient
+from sora.core.errors import AddressInvalid
+from sora.core.ids import MailboxId
+from sora.core.language.text import fold_text
+from sora.core.limits import IMAP_SEARCH_TEXT_MAX
+from sora.core.mailbox import flags
+from sora.core.search.criteria import (
     AndOperator,
     ArrivalCriterion,
     DateCriterion,
@@ -32,10 +36,6 @@ from sora.core.criteria import (
     TextCriterion,
     make_reader_criterion,
 )
-from sora.core.errors import AddressInvalid
-from sora.core.ids import MailboxId
-from sora.core.limits import IMAP_SEARCH_TEXT_MAX
-from sora.core.text import fold_text
 from sora.rest.operation import query
 from sora.rest.value_kinds import BOOLEAN, DATE_TIME, AuditRule, integer, text
 from sora.storage.interfaces.model import FetchWant

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from sora.core.address import ADDRESS_MAX
+from sora.core.addressing.address import ADDRESS_MAX
 from sora.core.errors import AddressInvalid
 from sora.core.limits import FORWARD_TARGETS_CEILING
 from sora.mail.delivery.forwards import parse_target

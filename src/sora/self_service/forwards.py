@@ -5,8 +5,8 @@ from datetime import UTC, datetime
 
 import attrs
 
+from sora.core.addressing.senders import is_inside
 from sora.core.errors import NotPermitted
-from sora.core.senders import is_inside
 from sora.mail.delivery.forwards import ForwardEditor
 from sora.self_service.caller import SignedInCaller
 from sora.storage.interfaces.audit_trail import AuditEvent, RecordedOperation

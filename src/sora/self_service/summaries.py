@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from sora.core import flags
+from sora.core.mailbox import flags
 from sora.mime import envelope
 from sora.mime.envelope import EnvelopeAddress
 from sora.storage.interfaces.model import FetchWant

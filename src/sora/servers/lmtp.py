@@ -16,7 +16,7 @@ from sora.aio import start
 from sora.auth.networks import Network
 from sora.core import limits
 from sora.core.errors import SoraError, StorageFull
-from sora.core.origin import ForwardedOrigin
+from sora.core.network.origin import ForwardedOrigin
 from sora.mail.delivery.admission_tracer import AdmissionTracer
 from sora.mail.delivery.deliver import Deliverer, count_delivery_outcome
 from sora.mail.filing_decision import DeliveryEnvelope, DeliveryOutcome, DeliveryTarget, HandledWithoutFiling

@@ -10,9 +10,9 @@ from typing import Final
 
 import attrs
 
-from sora.core.bounded_cache import ENTRY_OCTETS, BoundedCache
 from sora.core.errors import TooCostly
 from sora.core.limits import SIEVE_NODES_MAX
+from sora.core.toolkit.bounded_cache import ENTRY_OCTETS, BoundedCache
 from sora.sieve.builder import ProgramBuilder
 from sora.sieve.compile import collect_warnings, make_builder
 from sora.sieve.parse import ScriptInvalid, ScriptText, decode_script, parse_script

@@ -11,7 +11,7 @@ import attrs
 
 from sora.core.errors import SoraError
 from sora.core.limits import SIEVE_NESTING_MAX, SIEVE_NODES_MAX, SIEVE_NUMBER_MAX, SIEVE_STRINGS_MAX
-from sora.core.value import value
+from sora.core.toolkit.value import value
 
 
 @attrs.frozen(order=True)

@@ -7,7 +7,7 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 
 import attrs
 
-from sora.core.control_characters import has_control_characters
+from sora.core.formats.control_characters import has_control_characters
 from sora.sieve.actions import FilingPlace, NotifyAction, VacationAction
 from sora.sieve.builder import ProgramBuilder
 from sora.sieve.filing import make_flags_reader, read_mailbox_target

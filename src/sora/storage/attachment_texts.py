@@ -7,9 +7,9 @@ import re
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from sora.core.text import fold_for_reader, normalize_text, remove_unread
-from sora.core.text_languages import LanguageSet, detect_languages
-from sora.core.word_patterns import SearchTerm, find_spans
+from sora.core.language.text import fold_for_reader, normalize_text, remove_unread
+from sora.core.language.text_languages import LanguageSet, detect_languages
+from sora.core.language.word_patterns import SearchTerm, find_spans
 from sora.storage.text_packs import encode_text
 
 _MARK: Final = re.compile(rb"\n\x1e([\x0e\x0f]{1,32})\x1e")

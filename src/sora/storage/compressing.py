@@ -7,8 +7,8 @@ from typing import Final
 from twisted.internet.defer import Deferred
 
 from sora import aio
-from sora.core.bounded_cache import BoundedCache
 from sora.core.errors import Corrupt
+from sora.core.toolkit.bounded_cache import BoundedCache
 from sora.storage import compression
 from sora.storage.compression import FRAME_CONTENT, FrameIndex, is_compressed_key
 from sora.storage.interfaces.objects import PackStore, PeculiarStore

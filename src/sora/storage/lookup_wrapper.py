@@ -5,7 +5,7 @@ from collections.abc import Collection, Sequence
 from twisted.internet.defer import Deferred
 
 from sora.core.ids import AccountId, PermanentId
-from sora.core.quota import QuotaRoom
+from sora.core.mailbox.quota import QuotaRoom
 from sora.storage.interfaces.accounts import AccountLocation, AccountRow, AddressLookup, LoginAccount, RecipientRow
 
 

@@ -20,7 +20,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from sora import aio
 from sora.core.errors import ObjectStoreUnavailable, StoreInterrupted, StoreStaysAway
-from sora.core.units import format_duration
+from sora.core.formats.units import format_duration
 from sora.storage.interfaces.objects import ObjectStore
 
 PAUSE_MIN: Final = 0.5

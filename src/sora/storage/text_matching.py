@@ -7,10 +7,10 @@ header fields, and SQL for texts that the database stores.
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from sora.core import criteria as keys
-from sora.core.card_text import has_cards
-from sora.core.text import fold_for_reader, list_unchanged_pieces, remove_unread, simplify_letters
-from sora.core.text_languages import ALL_LANGUAGES, LanguageSet, detect_languages
+from sora.core.language.card_text import has_cards
+from sora.core.language.text import fold_for_reader, list_unchanged_pieces, remove_unread, simplify_letters
+from sora.core.language.text_languages import ALL_LANGUAGES, LanguageSet, detect_languages
+from sora.core.search import criteria as keys
 from sora.storage.text_packs import TextSection, TextTable, encode_text
 
 TextStep = keys.TextCriterion | keys.HeaderCriterion

@@ -3,7 +3,7 @@
 from functools import partial
 
 from sora.core.errors import AccountExists, Impossible
-from sora.core.rights import RightsEdit
+from sora.core.mailbox.rights import RightsEdit
 from sora.storage.interfaces.accounts import AccountChangeScope, AccountLabel, AccountStatus
 from sora.storage.interfaces.forwards import ForwardRow, ForwardSummary, ForwardTarget
 from sora.storage.interfaces.identities import IdentitySettings, make_address_id

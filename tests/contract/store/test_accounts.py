@@ -3,10 +3,10 @@
 from datetime import UTC, datetime, timedelta
 from uuid import UUID, uuid4
 
-from sora.core.address import make_released_name
+from sora.core.addressing.address import make_released_name
 from sora.core.errors import AccountExists, Impossible, NoSuchAccount
 from sora.core.ids import AccountId, PermanentId
-from sora.core.rights import ALL_RIGHTS
+from sora.core.mailbox.rights import ALL_RIGHTS
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import NewMailbox
 from tests.contract.base import ADDRESS, FIRST, HASH

@@ -7,8 +7,8 @@ import attrs
 from twisted.internet import reactor
 
 from sora.aio import sleep
-from sora.core.flags import DELETED
 from sora.core.ids import MailboxId
+from sora.core.mailbox.flags import DELETED
 from sora.storage.interfaces.audit_trail import AuditEvent, AuditQuery, PastAuditEvent
 from sora.storage.interfaces.masters import MasterUse
 from sora.storage.postgres.mail.retention import MessageAgeLimits

@@ -6,7 +6,7 @@ from typing import Any
 from twisted.internet import reactor
 
 from sora.aio import sleep
-from sora.core.flags import DELETED
+from sora.core.mailbox.flags import DELETED
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.deliveries import NO_ACCOUNT, Delivery, DeliveryFate, DeliveryQuery, MessageLocation
 from sora.storage.interfaces.model import InsertedMessage, NewMailbox

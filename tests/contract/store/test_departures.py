@@ -2,8 +2,8 @@
 
 from functools import partial
 
-from sora.core.flags import DELETED
 from sora.core.ids import AccountId, BodyId, EmailId, MailboxId, ModSeq
+from sora.core.mailbox.flags import DELETED
 from sora.storage.interfaces.departures import DepartedMessages
 from sora.storage.interfaces.model import FetchWant
 from tests.contract.store_cases import BlockingStoreCase

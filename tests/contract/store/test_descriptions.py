@@ -4,13 +4,13 @@ from array import array
 
 import attrs
 
-from sora.core import criteria as keys
-from sora.core.events import DescriptionsChanged, FeedEvent, MailboxChanged, MailboxFeedEvent
-from sora.core.flags import FLAGGED, FlagChangeMode
 from sora.core.ids import BodyId, MailboxId, ThreadId, Uid
-from sora.core.ordering import SortKey
-from sora.core.signature_tables import build_segment
-from sora.core.signatures import find_needle_places
+from sora.core.mailbox.flags import FLAGGED, FlagChangeMode
+from sora.core.processes.events import DescriptionsChanged, FeedEvent, MailboxChanged, MailboxFeedEvent
+from sora.core.search import criteria as keys
+from sora.core.search.ordering import SortKey
+from sora.core.search.signature_tables import build_segment
+from sora.core.search.signatures import find_needle_places
 from sora.mime.description import VERSION, BodyDescription
 from sora.storage.interfaces.descriptions import DescribingTurn
 from sora.storage.interfaces.model import FetchWant, NewMailbox

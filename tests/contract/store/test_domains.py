@@ -2,10 +2,10 @@
 
 from collections.abc import Awaitable
 
-from sora.core.account_states import AccountKind
+from sora.core.accounts.account_states import AccountKind
 from sora.core.errors import AccountExists, Impossible, NoSuchAccount, NoSuchMailbox
 from sora.core.ids import AccountId
-from sora.core.rights import RightsEdit, parse_rights
+from sora.core.mailbox.rights import RightsEdit, parse_rights
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.interfaces.sessions import NewSession

@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from sora.core.errors import AuthenticationFailed
-from sora.core.rights import RightsEdit, parse_rights
+from sora.core.mailbox.rights import RightsEdit, parse_rights
 from sora.storage.interfaces.accounts import AccountChangeScope, CredentialKind
 from sora.storage.interfaces.api_keys import ApiKeyAccess, NewApiKey
 from sora.storage.interfaces.credentials import NewCredential

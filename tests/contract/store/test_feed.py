@@ -1,6 +1,8 @@
 """The contract of `ChangeFeed`: listeners are notified of a change once it can be read."""
 
-from sora.core.events import (
+from sora.core.ids import MailboxId, ModSeq
+from sora.core.mailbox.flags import DELETED, SEEN, FlagChangeMode
+from sora.core.processes.events import (
     OUTGOING_QUEUE,
     AccountChanged,
     BackendChanged,
@@ -11,8 +13,6 @@ from sora.core.events import (
     SignInsEnded,
     get_account_feed_id,
 )
-from sora.core.flags import DELETED, SEEN, FlagChangeMode
-from sora.core.ids import MailboxId, ModSeq
 from sora.storage.interfaces.accounts import UID_GAP, AccountStatus
 from sora.storage.interfaces.credentials import NewCredential
 from sora.storage.interfaces.model import NewMailbox

@@ -4,7 +4,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from sora.core.events import EventScriptChanged, FeedEvent, MailboxChanged, ScriptEventQueued
+from sora.core.processes.events import EventScriptChanged, FeedEvent, MailboxChanged, ScriptEventQueued
 from sora.storage.interfaces.mailbox_events import SCRIPT_ENTRY, EventCause, EventMessages, MailboxEvent
 from tests.contract.base import ADDRESS
 from tests.contract.store_cases import BlockingStoreCase

@@ -9,9 +9,9 @@ from sora.core.errors import (
     NoSuchMailbox,
     SpecialUseTaken,
 )
-from sora.core.events import FeedEvent, MailboxInvalidated
-from sora.core.flags import DELETED, FLAGGED, SEEN, FlagChangeMode
 from sora.core.ids import MailboxId, ModSeq
+from sora.core.mailbox.flags import DELETED, FLAGGED, SEEN, FlagChangeMode
+from sora.core.processes.events import FeedEvent, MailboxInvalidated
 from sora.storage.interfaces.model import NewMailbox
 from tests.contract.base import FIRST, HASH
 from tests.contract.mail import message, new_message

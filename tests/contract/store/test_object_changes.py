@@ -1,8 +1,8 @@
 """The contracts of `IdentityStore` and of `ObjectChangeLog`, which has each change of an identity."""
 
 from sora.core.errors import LimitReached
-from sora.core.events import FeedEvent, ObjectsChanged, get_objects_feed_id
 from sora.core.ids import AccountId
+from sora.core.processes.events import FeedEvent, ObjectsChanged, get_objects_feed_id
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.identities import IDENTITY_TYPE, IdentitySettings, StoredIdentity, make_address_id
 from sora.storage.interfaces.object_changes import ObjectChanges

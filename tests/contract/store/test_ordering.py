@@ -3,9 +3,9 @@
 from datetime import UTC, date, datetime, timedelta
 from typing import Any
 
-from sora.core import criteria as keys
 from sora.core.ids import MailboxId, Uid
-from sora.core.ordering import SortKey
+from sora.core.search import criteria as keys
+from sora.core.search.ordering import SortKey
 from sora.storage.interfaces.model import FetchWant
 from sora.storage.interfaces.search_columns import (
     ABSENT,

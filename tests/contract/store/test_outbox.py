@@ -6,7 +6,7 @@ import attrs
 
 from sora.core.errors import NoSuchMailbox, OverQuota
 from sora.core.ids import MailboxId, PermanentId
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.quota import QuotaLimits
 from sora.storage.interfaces.forwards import ForwardTarget, MemberCopy
 from sora.storage.interfaces.model import FetchWant, NewMailbox, RetryCheck
 from sora.storage.interfaces.outbox import DsnOptions, NewOutgoing, OutboxState, OutgoingReason, RememberedKey

@@ -3,9 +3,9 @@
 import attrs
 
 from sora.core.errors import NoSuchAccount, OverQuota
-from sora.core.flags import DELETED, FlagChangeMode
 from sora.core.ids import AccountId
-from sora.core.quota import QuotaFillChange, QuotaLimits, QuotaRoom
+from sora.core.mailbox.flags import DELETED, FlagChangeMode
+from sora.core.mailbox.quota import QuotaFillChange, QuotaLimits, QuotaRoom
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import MailboxByName, NewMailbox, NewMessage, RetryCheck
 from tests.contract.base import HASH

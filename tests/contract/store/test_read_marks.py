@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable
 
-from sora.core.flags import SEEN, FlagChangeMode
 from sora.core.ids import AccountId, MailboxId
-from sora.core.rights import RightsEdit, parse_right_words
+from sora.core.mailbox.flags import SEEN, FlagChangeMode
+from sora.core.mailbox.rights import RightsEdit, parse_right_words
 from sora.storage.interfaces.grants import ANYONE
 from sora.storage.interfaces.model import FlagChange, NewMailbox
 from sora.storage.interfaces.recovery import ALL_EXPUNGED

@@ -3,11 +3,11 @@
 from datetime import UTC, date, datetime
 from typing import Any
 
-from sora.core import criteria as keys
-from sora.core.flags import ANSWERED, DELETED, FLAGGED, SEEN
 from sora.core.ids import Uid
-from sora.core.text import fold_text
-from sora.core.uidset import UidSet
+from sora.core.language.text import fold_text
+from sora.core.mailbox.flags import ANSWERED, DELETED, FLAGGED, SEEN
+from sora.core.mailbox.uidset import UidSet
+from sora.core.search import criteria as keys
 from tests.contract.mail import message, new_body, new_message
 from tests.contract.store_cases import BlockingStoreCase
 

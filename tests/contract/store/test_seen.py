@@ -7,13 +7,13 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from sora.config.sharing import SharedMailboxesSection
-from sora.core import criteria as keys
 from sora.core.errors import LimitReached, NoSuchMailbox
-from sora.core.events import FeedEvent, MailboxChanged
-from sora.core.flags import ANSWERED, DELETED, FLAGGED, SEEN, FlagChangeMode
 from sora.core.ids import AccountId, MailboxId, ModSeq, Uid
 from sora.core.limits import KEYWORDS_PER_MESSAGE_MAX
-from sora.core.rights import RightsEdit, parse_rights
+from sora.core.mailbox.flags import ANSWERED, DELETED, FLAGGED, SEEN, FlagChangeMode
+from sora.core.mailbox.rights import RightsEdit, parse_rights
+from sora.core.processes.events import FeedEvent, MailboxChanged
+from sora.core.search import criteria as keys
 from sora.mail.mailbox.sharing import MailboxSharing
 from sora.mail.selected.mailbox_state_cache import MailboxStateCache, OpenMailbox
 from sora.mail.selected.message_changer import MessageChanger

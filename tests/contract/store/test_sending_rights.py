@@ -4,7 +4,7 @@ from unittest import mock
 
 from sora.core import limits
 from sora.core.errors import Impossible, LimitReached, NoSuchAccount
-from sora.core.rights import RightsEdit, format_rights, parse_rights
+from sora.core.mailbox.rights import RightsEdit, format_rights, parse_rights
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.identities import IdentitySettings, make_address_id
 from sora.storage.interfaces.model import NewMailbox

@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable
 import attrs
 
 from sora.core.errors import AuthenticationFailed
-from sora.core.events import PasswordRevoked
 from sora.core.ids import PermanentId
+from sora.core.processes.events import PasswordRevoked
 from sora.storage.interfaces.accounts import AccountStatus, LoginAccount
 from sora.storage.interfaces.credentials import NewCredential
 from sora.storage.interfaces.push_subscriptions import SubscriptionOwner

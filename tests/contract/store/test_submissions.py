@@ -3,8 +3,8 @@
 from typing import Any
 
 from sora.core.errors import LimitReached, NoSuchMailbox, NoSuchMessage, NotPermitted
-from sora.core.flags import DRAFT, SEEN, FlagChangeMode
 from sora.core.ids import AccountId, MailboxId
+from sora.core.mailbox.flags import DRAFT, SEEN, FlagChangeMode
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.holds import QueueHold
 from sora.storage.interfaces.model import FetchWant, FlagChange

@@ -6,14 +6,14 @@ from typing import Any
 
 from twisted.internet.task import Clock
 
-from sora.core import criteria as keys
-from sora.core.criteria import SearchCriteria
-from sora.core.flags import DELETED, FLAGGED, FlagChangeMode
 from sora.core.ids import MailboxId, Uid
+from sora.core.language.text import fold_text
+from sora.core.mailbox.flags import DELETED, FLAGGED, FlagChangeMode
+from sora.core.mailbox.uidset import UidSet
 from sora.core.mailbox.view import ExpungePolicy, SessionView
-from sora.core.signature_tables import build_segment
-from sora.core.text import fold_text
-from sora.core.uidset import UidSet
+from sora.core.search import criteria as keys
+from sora.core.search.criteria import SearchCriteria
+from sora.core.search.signature_tables import build_segment
 from sora.jobs.text_index import TextIndexer
 from sora.mail.searching.indexed import IndexedTextSearch
 from sora.mail.searching.searcher import Searcher

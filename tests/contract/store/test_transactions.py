@@ -3,8 +3,8 @@
 from functools import partial
 
 from sora.core.errors import MailboxExists, NoSuchMessage
-from sora.core.flags import SEEN, FlagChangeMode
-from sora.core.rights import RightsEdit
+from sora.core.mailbox.flags import SEEN, FlagChangeMode
+from sora.core.mailbox.rights import RightsEdit
 from sora.storage.interfaces.mail_store import TransactionalStore
 from sora.storage.interfaces.model import FlagChange, NewMailbox
 from tests.contract.base import HASH

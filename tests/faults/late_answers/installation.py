@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 import attrs
 from twisted.internet import reactor
 
-from sora.core import flags
+from sora.core.mailbox import flags
 from tests.faults.faulty_proxy import HOST, Direction, FaultAction, FaultyProxy, Piece, ProxyFault
 from tests.integration.database import PORT, TEMPLATE, server
 from tests.support import warm

@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 from sora.auth.build import make_authenticator
 from sora.config.auth import AuthSection
 from sora.core.errors import AuthenticationFailed
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.quota import QuotaLimits
 from sora.storage.disk.object_store import DirectoryObjectStore
 from tests.contract.mail import new_message
 from tests.integration.admin.admin_case import USER, AdminCase

@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from sora.core.listening import TcpAddress
+from sora.core.network.listening import TcpAddress
 from tests.integration.admin.admin_case import KEY, TABLE
 from tests.integration.servers.user_api_clients import TABLE as USER_API
 from tests.integration.servers.user_api_clients import Browser, Listener

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import psycopg2
 
-from sora.core.listening import TcpAddress
+from sora.core.network.listening import TcpAddress
 from tests.integration.serving import ANNA, HOST, ServiceTests, in_thread, message
 from tests.support import warm
 from tests.support.long import long_test

@@ -9,7 +9,7 @@ from twisted.internet import reactor
 
 from sora.admin.migration.bulk_command import open_bulk_run
 from sora.config.load import load_configuration
-from sora.core.flags import FLAGGED, SEEN
+from sora.core.mailbox.flags import FLAGGED, SEEN
 from sora.mail.account_report import AccountReport
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.migration.mail_files import import_run

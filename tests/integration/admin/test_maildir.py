@@ -15,9 +15,9 @@ from twisted.internet import reactor
 
 from sora.admin.migration.bulk_command import open_bulk_run
 from sora.config.load import load_configuration
-from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
-from sora.core.quota import QuotaLimits
-from sora.core.rights import RightsEdit, parse_rights
+from sora.core.mailbox.flags import FLAGGED, SEEN, FlagChangeMode
+from sora.core.mailbox.quota import QuotaLimits
+from sora.core.mailbox.rights import RightsEdit, parse_rights
 from sora.mail.account_report import AccountReport
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.migration.dovecot.doveadm import Dovecot, DovecotMailLocation

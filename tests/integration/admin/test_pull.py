@@ -9,7 +9,7 @@ from sora import aio
 from sora.admin.migration.bulk_command import open_bulk_run
 from sora.config.load import parse_configuration
 from sora.config.secret import Secret
-from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
+from sora.core.mailbox.flags import FLAGGED, SEEN, FlagChangeMode
 from sora.mail.account_report import AccountReport
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.mail.storing import batches

@@ -11,8 +11,8 @@ from twisted.internet.defer import Deferred
 from sora import aio
 from sora.admin.move.mover import AccountMover, MoveReport, find_subject
 from sora.core.errors import AccountMoved, Busy, NoSuchAccount
-from sora.core.flags import DELETED
 from sora.core.ids import BodyId, MailboxId, PermanentId
+from sora.core.mailbox.flags import DELETED
 from sora.jobs.packing import BodyPacker
 from sora.recovery.journal.writer import JournalWriter
 from sora.storage.interfaces.blobs import UploadedBlob

@@ -9,9 +9,9 @@ import attrs
 from sora import aio
 from sora.admin.move.mover import AccountMover
 from sora.core.errors import AccountMoved, ConfigurationInvalid, Corrupt, Impossible, NoSuchAccount, NoSuchCell
-from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
 from sora.core.ids import MailboxId
-from sora.core.rights import RightsEdit, parse_rights
+from sora.core.mailbox.flags import FLAGGED, SEEN, FlagChangeMode
+from sora.core.mailbox.rights import RightsEdit, parse_rights
 from sora.storage.interfaces.blobs import UploadedBlob
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.interfaces.model import NewMailbox

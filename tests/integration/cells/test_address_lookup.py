@@ -19,7 +19,7 @@ from sora.core.errors import (
     Impossible,
 )
 from sora.core.ids import PermanentId
-from sora.core.rights import RightsEdit, parse_rights
+from sora.core.mailbox.rights import RightsEdit, parse_rights
 from sora.jobs.cell_addresses import CellAddressKeeper
 from sora.storage.interfaces.accounts import AccountLocation, AccountStatus
 from sora.storage.interfaces.single_sign_on import LinkPurpose, ProviderLink

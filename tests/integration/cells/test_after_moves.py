@@ -10,7 +10,7 @@ from sora.admin.move.mover import AccountMover
 from sora.admin.move.placement import place_domain
 from sora.app.cells.cell_lookups import AllCellsLookup, CellQueries
 from sora.core.errors import AccountMoved, Impossible
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.quota import QuotaLimits
 from sora.jobs.moves import LostAccountKeeper
 from sora.mail.delivery.forwards import ForwardEditor, ForwardRules, find_holders
 from sora.storage.interfaces.accounts import AccountStatus

@@ -17,7 +17,7 @@ from sora.core.errors import (
     Impossible,
     NoSuchCell,
 )
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.quota import QuotaLimits
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.postgres.cells.own_cell import OwnCell

@@ -8,10 +8,10 @@ from twisted.internet.task import Clock
 from sora.admin.move.placement import place_domain
 from sora.app.wiring.forwards import make_member_cells
 from sora.app.wiring.services import ParsingInThreads, ProcessServices
-from sora.core.account_states import AccountKind
+from sora.core.accounts.account_states import AccountKind
+from sora.core.accounts.organisation_states import OrganisationState
 from sora.core.errors import AccountMoved, ListWithoutMembers, OverQuota
-from sora.core.organisation_states import OrganisationState
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.quota import QuotaLimits
 from sora.jobs.hand_overs import HandOverReceiver
 from sora.mail.address_directory import find_sendable_addresses
 from sora.mail.delivery.forward_review import ForwardReviewer

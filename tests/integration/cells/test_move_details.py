@@ -9,7 +9,7 @@ from sora import aio
 from sora.admin.move import mover
 from sora.app.cells.cell_lookups import AllCellsLookup, CellQueries
 from sora.core.errors import LimitReached, NoSuchAccount, NotPermitted
-from sora.core.events import PushSubscribed
+from sora.core.processes.events import PushSubscribed
 from sora.mail.delivery.admission_tracer import AdmissionTracer
 from sora.mail.outgoing_gate import OutgoingGate
 from sora.mail.passed_on import RoutedRecipient

@@ -2,9 +2,9 @@
 
 from typing import Any
 
+from sora.core.accounts.organisation_states import OrganisationState
 from sora.core.errors import Impossible
-from sora.core.organisation_states import OrganisationState
-from sora.core.rights import RightsEdit, parse_right_words
+from sora.core.mailbox.rights import RightsEdit, parse_right_words
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.postgres.cells.domain_routes import find_wrong_routes
 from sora.storage.postgres.moves.marks import SourceMarks

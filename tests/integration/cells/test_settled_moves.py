@@ -6,10 +6,10 @@ from collections.abc import Callable
 from twisted.internet.task import Clock
 
 from sora.admin.move.mover import AccountMover
-from sora.core.account_states import AccountKind
+from sora.core.accounts.account_states import AccountKind
 from sora.core.errors import AccountExists, AccountMoved, DatabaseUnavailable, Impossible
-from sora.core.quota import QuotaLimits
-from sora.core.rights import RightsEdit, parse_rights
+from sora.core.mailbox.quota import QuotaLimits
+from sora.core.mailbox.rights import RightsEdit, parse_rights
 from sora.jobs.moves import MoveSettler
 from sora.recovery.database import disconnect_servers, read_facts
 from sora.storage.interfaces.accounts import AccountChangeScope, AccountStatus, describe_given_up_address

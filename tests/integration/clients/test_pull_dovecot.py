@@ -12,7 +12,7 @@ from twisted.internet import reactor
 from sora.admin.migration.bulk_command import open_bulk_run
 from sora.config.load import parse_configuration
 from sora.config.secret import Secret
-from sora.core.flags import FLAGGED, SEEN
+from sora.core.mailbox.flags import FLAGGED, SEEN
 from sora.mail.account_report import AccountReport
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.migration.pull.pull_account import pull_accounts

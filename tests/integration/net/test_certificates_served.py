@@ -8,7 +8,7 @@ from cryptography import x509
 
 from sora.app.single_process import SingleProcessServer
 from sora.config.load import parse_configuration
-from sora.core.listening import TcpAddress
+from sora.core.network.listening import TcpAddress
 from sora.jobs import certificates
 from tests.integration.net.acme_server import AcmeServer
 from tests.integration.serving import HOST, TIMEOUT, ServiceTests, in_thread

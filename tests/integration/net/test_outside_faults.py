@@ -23,15 +23,15 @@ from sora.config.directory import DirectorySection, LdapSection, SqlDirectorySec
 from sora.config.secret import Secret
 from sora.config.storage import S3Section
 from sora.core.errors import DatabaseUnavailable, DirectoryUnavailable, IssuerUnavailable, ObjectStoreUnavailable
-from sora.core.tls_context import make_client_context
+from sora.core.network.tls_context import make_client_context
 from sora.directory.sql_driver import SqlDirectoryConnection
-from sora.outbound import tls_client
 from sora.relay import smtp, webhook_client
 from sora.storage.interfaces.carrier import CarrierUnreachable, OutgoingLetter
 from sora.storage.interfaces.webhooks import WebhookEvent
 from sora.storage.postgres.connection.opening import ConnectionOpener
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.s3.client import S3ObjectStore
+from sora.transport import tls_client
 from tests.integration import database
 from tests.integration.clients.postfix import Postfix
 from tests.integration.net.faulty_hosts import BOTH, FIRST, SECOND, FaultyHosts

@@ -8,8 +8,8 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from sora.core.listening import UnixAddress
-from sora.core.origin import ForwardedOrigin
+from sora.core.network.listening import UnixAddress
+from sora.core.network.origin import ForwardedOrigin
 from sora.net.connection_limits import TrustedProxies
 from sora.net.listeners import bind_socket, serve_socket
 from sora.net.proxied_port import ProxiedPort

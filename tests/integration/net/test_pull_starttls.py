@@ -8,7 +8,7 @@ from pathlib import Path
 
 from twisted.trial import unittest
 
-from sora.core.tls_context import make_client_context
+from sora.core.network.tls_context import make_client_context
 from sora.migration.pull.remote_session import BoundedClient
 from tests.support.programs import TIMEOUT
 from tests.unit.net.authorities import ROOT, Authority

@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred, fail, succeed
 from twisted.trial import unittest
 
 from sora.core.errors import DatabaseUnavailable
-from sora.core.listening import parse_address
+from sora.core.network.listening import parse_address
 from sora.net.listeners import ServerListener
 from sora.servers.acme.tls_alpn_challenges import ACME_EXTENSION, ALPN_PROTOCOL, ValidationFactory
 from tests.integration.serving import HOST, TIMEOUT, in_thread

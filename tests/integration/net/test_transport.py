@@ -18,7 +18,7 @@ from twisted.internet.interfaces import IConsumer, IPushProducer, ITransport
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
-from sora.core.listening import UnixAddress
+from sora.core.network.listening import UnixAddress
 from sora.net.listeners import bind_socket, serve_socket
 from sora.net.tls import ensure_self_signed
 from tests.integration.net.transports import LARGE_SIZE, Recorder, SteppedReactorCase

@@ -21,13 +21,13 @@ from twisted.trial import unittest
 from twisted.web.client import RequestTransmissionFailed
 
 from sora import aio
-from sora.core.tls_context import make_client_context
+from sora.core.network.tls_context import make_client_context
 from sora.net.tls import _make_self_signed
-from sora.outbound import tls_client
-from sora.outbound.web_client import LimitedWebClient, WebAnswer
 from sora.relay import webhook_client
 from sora.relay.webhook_client import REQUESTS_AT_ONCE, WebhookClient
 from sora.storage.interfaces.webhooks import WebhookEvent
+from sora.transport import tls_client
+from sora.transport.web_client import LimitedWebClient, WebAnswer
 from tests.support.needs import require
 from tests.support.programs import free_ports
 from tests.support.waiting import poll_until

@@ -15,8 +15,8 @@ from twisted.internet.error import ConnectionDone
 from twisted.internet.protocol import Factory, Protocol
 from twisted.python.failure import Failure
 
-from sora.core.listening import TcpAddress
-from sora.core.origin import ForwardedOrigin
+from sora.core.network.listening import TcpAddress
+from sora.core.network.origin import ForwardedOrigin
 from sora.net.connection_limits import TrustedProxies
 from sora.net.listeners import bind_socket, serve_socket
 from sora.net.tls import ServerCertificates, ensure_self_signed

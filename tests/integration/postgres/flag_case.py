@@ -6,8 +6,8 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from sora.aio import gather
-from sora.core.flags import FlagChangeMode
 from sora.core.ids import MailboxId
+from sora.core.mailbox.flags import FlagChangeMode
 from sora.storage.interfaces.model import FlagChange, NewMailbox, StoredFlags
 from tests.contract.mail import new_message
 from tests.integration.database import DatabaseTests

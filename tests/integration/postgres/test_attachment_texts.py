@@ -4,7 +4,7 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred, maybeDeferred
 
 from sora.config.storage import AttachmentsSection
-from sora.core import criteria as keys
+from sora.core.search import criteria as keys
 from sora.extraction.launcher import ExtractionUnavailable
 from sora.jobs.attachments import AttachmentExtractor
 from sora.mail.reading.body_reader import CachedBodyReader

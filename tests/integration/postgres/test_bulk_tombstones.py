@@ -1,7 +1,7 @@
 """A bulk expunge leaves one row, which gives readers the same answers as individual tombstones."""
 
-from sora.core.flags import DELETED
 from sora.core.ids import ModSeq
+from sora.core.mailbox.flags import DELETED
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.recovery import ALL_EXPUNGED
 from sora.storage.postgres.schema import definitions

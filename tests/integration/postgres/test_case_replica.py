@@ -12,8 +12,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.logger import LogEvent, formatEvent, globalLogPublisher
 
-from sora.core.events import MailboxChanged
-from sora.core.flags import DELETED, SEEN, FlagChangeMode
+from sora.core.mailbox.flags import DELETED, SEEN, FlagChangeMode
+from sora.core.processes.events import MailboxChanged
 from sora.mail.reading.body_reader import CachedBodyReader
 from sora.mail.reading.message_reader import MessageReader
 from sora.mail.selected.mailbox_state_cache import MailboxStateCache

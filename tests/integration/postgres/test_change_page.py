@@ -8,9 +8,9 @@ from twisted.internet.defer import Deferred
 
 from sora.aio import sleep
 from sora.core.errors import MailboxExists
-from sora.core.events import FeedLost, get_account_feed_id
-from sora.core.flags import DELETED, SEEN, FlagChangeMode
 from sora.core.ids import AccountId, MailboxId
+from sora.core.mailbox.flags import DELETED, SEEN, FlagChangeMode
+from sora.core.processes.events import FeedLost, get_account_feed_id
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.mail.selected.mailbox_state_cache import MailboxStateCache, OpenMailbox
 from sora.mail.selected.message_changer import MessageChanger

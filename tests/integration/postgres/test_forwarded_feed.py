@@ -7,9 +7,9 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 
 from sora.app.processes.feed_listener import SharedFeedListener
-from sora.core.events import AccountChanged, FeedLost, get_account_feed_id
-from sora.core.flags import SEEN, FlagChangeMode
 from sora.core.ids import AccountId
+from sora.core.mailbox.flags import SEEN, FlagChangeMode
+from sora.core.processes.events import AccountChanged, FeedLost, get_account_feed_id
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.mail.searching.shared_search_cache import SharedSearchCache
 from sora.mail.selected.mailbox_state_cache import MailboxStateCache, OpenMailbox

@@ -7,7 +7,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial import unittest
 
 from sora.core.ids import MailboxId
-from sora.core.rights import NO_RIGHTS, RightsEdit
+from sora.core.mailbox.rights import NO_RIGHTS, RightsEdit
 from sora.storage.postgres.schema import definitions, migrate
 from sora.storage.postgres.store import PostgresStore
 from tests.integration.database import server

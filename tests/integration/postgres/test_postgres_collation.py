@@ -10,8 +10,8 @@ from twisted.internet import reactor
 from twisted.trial import unittest
 
 import sora.storage.postgres
-from sora.core.criteria import KeywordCriterion, SearchCriteria
-from sora.core.flags import FlagChangeMode
+from sora.core.mailbox.flags import FlagChangeMode
+from sora.core.search.criteria import KeywordCriterion, SearchCriteria
 from sora.storage.interfaces.model import FlagChange, NewMailbox
 from sora.storage.postgres.schema.migrate import migrate_database
 from sora.storage.postgres.store import PostgresStore

@@ -7,7 +7,7 @@ from twisted.internet.defer import CancelledError, Deferred
 
 from sora.aio import sleep, start
 from sora.core.errors import ConfigurationInvalid
-from sora.core.events import FeedLost
+from sora.core.processes.events import FeedLost
 from sora.storage.postgres.connection import pooling, server_checks
 from sora.storage.postgres.connection.binary import BinaryStatement
 from sora.storage.postgres.connection.opening import ConnectionOpener

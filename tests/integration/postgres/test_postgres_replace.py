@@ -1,7 +1,7 @@
 """Tests of concurrent REPLACE between two mailboxes in both directions, alongside deliveries."""
 
 from sora.aio import gather
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.quota import QuotaLimits
 from sora.storage.interfaces.model import Actor, NewMailbox
 from tests.contract.mail import new_message
 from tests.integration.database import DatabaseTests

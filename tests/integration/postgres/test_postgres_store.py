@@ -9,11 +9,11 @@ from twisted.internet import reactor
 from twisted.internet.defer import CancelledError, Deferred, fail
 
 from sora.aio import gather, sleep
-from sora.core.criteria import AllMessages, SearchCriteria
 from sora.core.errors import Busy, DatabaseUnavailable, LimitReached, NoSuchAccount, NoSuchMailbox
-from sora.core.events import FeedEvent, FeedLost
-from sora.core.flags import ANSWERED, DELETED, FLAGGED, SEEN, FlagChangeMode
 from sora.core.ids import AccountId, MailboxId, ModSeq, Uid
+from sora.core.mailbox.flags import ANSWERED, DELETED, FLAGGED, SEEN, FlagChangeMode
+from sora.core.processes.events import FeedEvent, FeedLost
+from sora.core.search.criteria import AllMessages, SearchCriteria
 from sora.storage.interfaces.model import (
     Actor,
     FetchWant,

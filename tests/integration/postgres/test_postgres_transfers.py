@@ -1,6 +1,6 @@
 """A tombstone keeps its body without a foreign key, even if the message leaves during garbage collection."""
 
-from sora.core.flags import DELETED
+from sora.core.mailbox.flags import DELETED
 from sora.storage.interfaces.model import NewMailbox
 from tests.contract.mail import new_message
 from tests.integration.database import DatabaseTests, server

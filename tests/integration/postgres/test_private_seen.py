@@ -6,9 +6,9 @@ import random
 from twisted.internet.defer import Deferred
 
 from sora.aio import gather
-from sora.core.flags import DELETED, FLAGGED, SEEN, FlagChangeMode
 from sora.core.ids import AccountId
-from sora.core.rights import ALL_RIGHTS, RightsEdit
+from sora.core.mailbox.flags import DELETED, FLAGGED, SEEN, FlagChangeMode
+from sora.core.mailbox.rights import ALL_RIGHTS, RightsEdit
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import Actor, FlagChange, NewMailbox, SeenTransfer

@@ -6,7 +6,7 @@ from twisted.internet.defer import Deferred
 from sora.aio import gather
 from sora.core.errors import OverQuota
 from sora.core.ids import AccountId, MailboxId
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.quota import QuotaLimits
 from sora.storage.interfaces.model import InsertedMessage, NewMailbox
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.base import HASH

@@ -4,8 +4,8 @@ from typing import Any
 
 import attrs
 
-from sora.core import criteria as keys
 from sora.core.ids import MailboxId
+from sora.core.search import criteria as keys
 from sora.mime.describe import make_description
 from sora.storage.interfaces.model import NewMessage
 from tests.contract.base import FIRST, HASH

@@ -3,10 +3,10 @@
 from twisted.internet import reactor
 from twisted.internet.defer import fail, maybeDeferred
 
-from sora.core import criteria as keys
 from sora.core import limits
 from sora.core.errors import LimitReached, ObjectStoreUnavailable
-from sora.core.flags import DELETED, FlagChangeMode
+from sora.core.mailbox.flags import DELETED, FlagChangeMode
+from sora.core.search import criteria as keys
 from sora.jobs import text_pack_access, text_packing
 from sora.mail.reading.body_reader import CachedBodyReader
 from sora.mail.texts import text_reader

@@ -5,7 +5,7 @@ from pathlib import Path
 from twisted.internet.defer import fail
 
 from sora.core.errors import BodyUnavailable
-from sora.core.flags import DELETED, FlagChangeMode
+from sora.core.mailbox.flags import DELETED, FlagChangeMode
 from sora.jobs import text_pack_access, text_packing
 from sora.mime.describe import make_description
 from sora.storage.interfaces.model import FetchWant

@@ -14,9 +14,9 @@ from twisted.internet.task import Clock
 
 from sora import aio
 from sora.core import limits
-from sora.core.criteria import SearchField, TextCriterion, make_reader_criterion, make_word_criterion
 from sora.core.errors import LimitReached, TooCostly
-from sora.core.word_patterns import WordMatch
+from sora.core.language.word_patterns import WordMatch
+from sora.core.search.criteria import SearchField, TextCriterion, make_reader_criterion, make_word_criterion
 from sora.jobs.cache_expiry import CacheExpirer
 from sora.mail.reading.part_reader import run_at_once
 from sora.mail.searching import in_packs, word_indexing

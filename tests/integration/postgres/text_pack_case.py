@@ -10,10 +10,10 @@ import attrs
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred, fail, maybeDeferred
 
-from sora.core import criteria as keys
 from sora.core import limits
 from sora.core.errors import ObjectStoreUnavailable
 from sora.core.ids import MailboxId, Uid
+from sora.core.search import criteria as keys
 from sora.jobs.text_packing import TextPacker
 from sora.mail.reading.body_reader import CachedBodyReader
 from sora.mail.texts.text_reader import TextReader

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from docs.generator.access import WayIn
 
-from sora.lean_transport import clear_tls_errors
+from sora.transport.lean_transport import clear_tls_errors
 from tests.integration.processes.operated_case import PASSWORD, OperatedNode
 from tests.support.blocking_clients import BrokenPromise, JmapSocket, LineClient, expect, make_basic_header, request
 

@@ -13,7 +13,7 @@ from twisted.trial import unittest
 from sora.admin.cli import main
 from sora.app.control.client import ControlRequestRefused, ServerNotRunning, send_control_request, shorten_socket_path
 from sora.app.control.server import LINE_MAX, ControlSocketServer
-from sora.core.process_requests import THROTTLE_LIST, ProcessRequest
+from sora.core.processes.process_requests import THROTTLE_LIST, ProcessRequest
 from tests.support.long import long_test
 
 ENTRY = {"name": "ann@example.org", "network": "192.0.2.7", "failures": 20, "delay": 0.0, "blocked": 890.5}

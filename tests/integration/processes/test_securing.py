@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from twisted.internet.threads import deferToThread
 
-from sora.core.access_kinds import SERVER_KINDS, AccessDirection, AccessKind
+from sora.core.accounts.access_kinds import SERVER_KINDS, AccessDirection, AccessKind
 from tests.integration.processes.operated_case import PASSWORD, OperatedCase
 from tests.support.blocking_clients import BlockingImapClient, make_basic_header, request, send_by_lmtp
 from tests.support.long import long_test

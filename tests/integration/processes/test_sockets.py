@@ -15,7 +15,7 @@ from twisted.trial import unittest
 from sora.app.processes.sockets import WorkerSockets
 from sora.config.load import parse_configuration
 from sora.core.errors import ConfigurationInvalid
-from sora.core.listening import Address, TcpAddress, UnixAddress
+from sora.core.network.listening import Address, TcpAddress, UnixAddress
 from sora.net.listeners import bind_socket, check_address_free, get_bound_address, remove_socket_file, serve_socket
 
 ANY_LOCAL_PORT = TcpAddress("127.0.0.1", 0)

@@ -20,7 +20,7 @@ from twisted.internet.defer import Deferred
 from sora.admin.client.server_caller import connect_to_server
 from sora.administration.operations.accounts import get_account
 from sora.app.control.client import send_control_request
-from sora.core.process_requests import CONNECTIONS_COUNT
+from sora.core.processes.process_requests import CONNECTIONS_COUNT
 from sora.embedded.postgres import find_running_server
 from sora.observe import metrics
 from tests.integration.database import server

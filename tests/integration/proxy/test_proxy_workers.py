@@ -3,7 +3,7 @@
 import signal
 
 from sora.app.control.client import find_server_problem, send_control_request
-from sora.core.process_requests import BACKENDS_LIST
+from sora.core.processes.process_requests import BACKENDS_LIST
 from tests.integration.processes.process_case import ProcessTests
 from tests.integration.processes.worker_processes import HOST, children
 

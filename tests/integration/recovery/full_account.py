@@ -2,7 +2,7 @@
 
 from datetime import UTC, datetime
 
-from sora.core.rights import ALL_RIGHTS, RightsEdit
+from sora.core.mailbox.rights import ALL_RIGHTS, RightsEdit
 from sora.storage.interfaces.contacts import AddressBookSettings, CardContent
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.interfaces.identities import IdentitySettings, make_address_id

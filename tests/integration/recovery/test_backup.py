@@ -20,7 +20,7 @@ from sora.config.load import parse_configuration
 from sora.config.location import HOST_FILE
 from sora.config.storage import UploaderSection
 from sora.core.errors import Busy, ObjectStoreUnavailable
-from sora.core.flags import SEEN, FlagChangeMode
+from sora.core.mailbox.flags import SEEN, FlagChangeMode
 from sora.jobs.packing import BodyPacker
 from sora.jobs.upload import Uploader
 from sora.recovery.backup import create

@@ -16,7 +16,7 @@ from twisted.logger import capturedLogs
 from sora import aio
 from sora.config.storage import CleanupSection
 from sora.core.errors import AddressPassesOn, ConfigurationInvalid, NothingKept, ObjectStoreUnavailable
-from sora.core.rights import RightsEdit, parse_rights
+from sora.core.mailbox.rights import RightsEdit, parse_rights
 from sora.jobs.collect import Collector
 from sora.mail.address_directory import provide_account
 from sora.recovery.errors import BackupFailed

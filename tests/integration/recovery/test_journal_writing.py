@@ -12,8 +12,8 @@ from twisted.internet.defer import Deferred, fail, succeed
 
 from sora import aio
 from sora.core.errors import Busy, DatabaseUnavailable, ObjectStoreUnavailable
-from sora.core.flags import SEEN, FlagChangeMode
-from sora.core.rights import RightsEdit, parse_rights
+from sora.core.mailbox.flags import SEEN, FlagChangeMode
+from sora.core.mailbox.rights import RightsEdit, parse_rights
 from sora.recovery.journal import content, names, signs, snapshots
 from sora.recovery.journal import keeper as keeper_module
 from sora.recovery.journal import watch as watch_module

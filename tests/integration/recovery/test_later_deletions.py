@@ -3,7 +3,7 @@
 import time
 
 from sora.core.errors import LimitReached
-from sora.core.rights import RightsEdit, parse_rights
+from sora.core.mailbox.rights import RightsEdit, parse_rights
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.interfaces.recovery import ALL_EXPUNGED

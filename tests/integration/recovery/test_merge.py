@@ -2,10 +2,10 @@
 
 from unittest import mock
 
-from sora.core.account_states import AccountKind
+from sora.core.accounts.account_states import AccountKind
+from sora.core.accounts.password_marker import UNKNOWN_STAMP, make_marker
 from sora.core.errors import Impossible
-from sora.core.password_marker import UNKNOWN_STAMP, make_marker
-from sora.core.rights import RightsEdit, parse_rights
+from sora.core.mailbox.rights import RightsEdit, parse_rights
 from sora.recovery.errors import BackupFailed
 from sora.recovery.restore.account_restore import AccountRestore
 from sora.recovery.states import DatabaseState

@@ -6,7 +6,7 @@ from pathlib import Path
 import attrs
 from twisted.trial import unittest
 
-from sora.core.quota import NO_LIMITS, QuotaLimits
+from sora.core.mailbox.quota import NO_LIMITS, QuotaLimits
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.base import ADDRESS, FIRST, HASH
 from tests.contract.mail import message, new_message

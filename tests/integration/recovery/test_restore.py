@@ -7,8 +7,8 @@ from unittest import mock
 
 from sora.admin.backup import backup_location
 from sora.core.errors import ObjectStoreUnavailable
-from sora.core.flags import SEEN, FlagChangeMode
-from sora.core.rights import RightsEdit, parse_right_words
+from sora.core.mailbox.flags import SEEN, FlagChangeMode
+from sora.core.mailbox.rights import RightsEdit, parse_right_words
 from sora.recovery.errors import BackupFailed
 from sora.recovery.journal import content, names
 from sora.recovery.journal.writer import JournalWriter

@@ -1,6 +1,6 @@
 """The object store has no secret in the clear, and passwords return only with a backup or a key of the operator."""
 
-from sora.core.password_marker import make_marker
+from sora.core.accounts.password_marker import make_marker
 from sora.recovery.errors import BackupFailed
 from sora.recovery.journal import content, names
 from sora.storage.interfaces.second_factors import FactorKind, NewFactor

@@ -11,7 +11,6 @@ from sora import aio
 from sora.config.secret import Secret
 from sora.config.storage import S3Section
 from sora.core.errors import ObjectsRemain, ObjectStoreUnavailable
-from sora.outbound import web_client
 from sora.storage.interfaces.objects import ArchivedObject
 from sora.storage.s3 import xml
 from sora.storage.s3.client import S3ObjectStore
@@ -20,6 +19,7 @@ from sora.storage.s3.peculiarities import StorePeculiarity
 from sora.storage.s3.refusal import S3Refused
 from sora.storage.s3.requests import EMPTY_PAYLOAD
 from sora.storage.s3.signing import S3Signer
+from sora.transport import web_client
 from tests.integration.s3.fake_s3 import ACCESS, DOCUMENTED_RIGHTS, REGION, SECRET, Fault, Refusal, script
 from tests.integration.s3.quirky_s3 import FakeResolver, Quirk, QuirkyServer
 from tests.integration.s3.s3_case import S3Case

@@ -11,8 +11,8 @@ from twisted.trial import unittest
 from sora.config.secret import Secret
 from sora.config.storage import S3Section
 from sora.core.errors import ObjectStoreUnavailable, StoreInterrupted
-from sora.outbound import web_client
 from sora.storage.s3.client import S3ObjectStore
+from sora.transport import web_client
 from tests.integration.s3.certificates import certificate
 from tests.integration.s3.fake_s3 import ACCESS, REGION, SECRET, Fault, Server
 from tests.integration.s3.quirky_s3 import FakeResolver

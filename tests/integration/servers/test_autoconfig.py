@@ -9,7 +9,7 @@ from contextlib import closing
 from http.client import HTTPSConnection
 from pathlib import Path
 
-from sora.core.listening import TcpAddress
+from sora.core.network.listening import TcpAddress
 from sora.servers.http.autoconfig import OUTLOOK_PATH
 from tests.integration.serving import HOST, ServiceTests, in_thread
 from tests.support.needs import require

@@ -26,7 +26,7 @@ from sora.auth.certificate import CertificateNames
 from sora.auth.tokens import TokenIdentity
 from sora.auth.usable_credentials import PAGE_PROTOCOL
 from sora.config.load import parse_configuration
-from sora.core.account_states import AccountKind, AccountState
+from sora.core.accounts.account_states import AccountKind, AccountState
 from sora.core.errors import (
     AccountExists,
     AccountMoved,
@@ -35,7 +35,7 @@ from sora.core.errors import (
     Impossible,
     NoSuchAccount,
 )
-from sora.core.rights import RightsEdit, parse_rights
+from sora.core.mailbox.rights import RightsEdit, parse_rights
 from sora.directory.group_links import link_group, unlink_group
 from sora.directory.people import PasswordVerdict
 from sora.directory.sync import DirectorySync, DirectorySyncReport

@@ -8,7 +8,7 @@ from twisted.internet import reactor
 from twisted.internet.threads import blockingCallFromThread
 
 from sora.app.wiring import api
-from sora.core.process_requests import THROTTLE_CLEAR, THROTTLE_LIST
+from sora.core.processes.process_requests import THROTTLE_CLEAR, THROTTLE_LIST
 from sora.storage.interfaces.api_keys import ApiKeyAccess, NewApiKey
 from sora.storage.interfaces.second_factors import FactorKind, NewFactor
 from tests.integration.serving import ANNA, HOST, PASSWORD

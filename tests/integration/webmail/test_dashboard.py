@@ -3,7 +3,7 @@
 import imaplib
 from typing import Any
 
-from sora.core.listening import TcpAddress
+from sora.core.network.listening import TcpAddress
 from tests.integration.serving import ANNA, HOST, PASSWORD, ServiceTests, in_thread, message
 from tests.integration.webmail.admin_page_user import KEY, TABLE, AdminPageTests, AdminPageUser, open_imap, send
 from tests.support.long import long_test

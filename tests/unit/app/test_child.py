@@ -16,7 +16,7 @@ from sora.app.wiring.proxy_listeners import ProxyListeners
 from sora.auth.build import make_authenticator
 from sora.auth.shared_login_cache import SharedLoginCache, compute_size
 from sora.config.auth import AuthSection
-from sora.core.process_requests import RUN_OPERATION
+from sora.core.processes.process_requests import RUN_OPERATION
 from sora.protocols.sasl.passwords import hash_password
 from sora.storage.postgres.connection.change_page import ChangePage, create_page
 from tests.support.blocking_store import BlockingStore

@@ -10,7 +10,7 @@ from sora.app import ports
 from sora.app.ports import apply_ports, explain_taken_port, parse_ports, suggest_port
 from sora.config.load import parse_configuration
 from sora.core.errors import ConfigurationInvalid
-from sora.core.listening import TcpAddress
+from sora.core.network.listening import TcpAddress
 from sora.net.listeners import TakenAddressComplaint
 from sora.tap import Options
 

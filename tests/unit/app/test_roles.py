@@ -13,7 +13,7 @@ from sora.app.processes import memory_tuning
 from sora.app.wiring import api, background, servers
 from sora.config.load import parse_configuration
 from sora.core.errors import ConfigurationInvalid
-from sora.core.process_requests import BEGIN_COMMAND
+from sora.core.processes.process_requests import BEGIN_COMMAND
 from tests.support.blocking_store import BlockingStore
 
 

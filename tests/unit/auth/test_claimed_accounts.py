@@ -13,8 +13,8 @@ from sora.auth.sessions import is_session_token
 from sora.auth.sign_in_reception import SignInRefused
 from sora.auth.tokens import TokenIdentity
 from sora.core.errors import AddressPassesOn, AuthenticationFailed
-from sora.core.events import AccountChanged, AccountLeftCell, PasswordRevoked, SignInsEnded
 from sora.core.ids import AccountId
+from sora.core.processes.events import AccountChanged, AccountLeftCell, PasswordRevoked, SignInsEnded
 from sora.mail.address_directory import assign_addresses
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.credentials import NewCredential

@@ -21,10 +21,10 @@ from sora.auth.sign_in_reception import REFUSAL_TEXT
 from sora.auth.throttle import NO_THROTTLE, WAITING_MAX, SignInThrottle, ThrottleRules
 from sora.auth.tokens import TokenIdentity, TokenRefused
 from sora.config.auth import AuthSection
+from sora.core.accounts.organisation_states import OrganisationState
 from sora.core.errors import AuthenticationFailed, Busy, DatabaseUnavailable, IssuerUnavailable
 from sora.core.ids import AccountId
 from sora.core.limits import PASSWORD_MAX
-from sora.core.organisation_states import OrganisationState
 from sora.protocols.sasl import passwords
 from sora.storage.interfaces.accounts import AccountStatus, CredentialKind, StoredCredentialHash
 from sora.storage.interfaces.credentials import CredentialRow, NewCredential

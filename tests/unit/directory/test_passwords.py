@@ -12,8 +12,8 @@ from sora import aio
 from sora.auth.cache import VerifiedCache
 from sora.auth.hashing_pool import HashingRequester
 from sora.auth.password_verifier import PasswordUnusable, PasswordVerifier
+from sora.core.accounts.password_marker import make_marker
 from sora.core.errors import Busy, NotPermitted
-from sora.core.password_marker import make_marker
 from sora.self_service.passwords import change_main_password
 from sora.storage.interfaces.accounts import StoredCredentialHash
 

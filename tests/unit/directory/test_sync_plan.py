@@ -5,9 +5,9 @@ from typing import Any
 import attrs
 from twisted.trial import unittest
 
-from sora.core.account_states import AccountKind
+from sora.core.accounts.account_states import AccountKind
+from sora.core.accounts.password_marker import UNKNOWN_STAMP, make_marker
 from sora.core.ids import AccountId
-from sora.core.password_marker import UNKNOWN_STAMP, make_marker
 from sora.directory.people import DirectoryPerson, make_password_stamp
 from sora.directory.sync_plan import DirectorySyncPlan, SyncBrake, plan_sync
 from sora.storage.interfaces.accounts import AccountStatus

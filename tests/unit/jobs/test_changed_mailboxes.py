@@ -5,7 +5,7 @@ from twisted.internet.task import Clock
 from twisted.trial import unittest
 
 from sora.core.errors import Temporary
-from sora.core.events import get_objects_feed_id
+from sora.core.processes.events import get_objects_feed_id
 from sora.jobs import changed_mailboxes
 from sora.jobs.changed_mailboxes import FULL_INTERVAL, ChangedMailboxes
 from sora.storage.interfaces.model import RecentChanges

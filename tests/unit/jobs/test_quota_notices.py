@@ -9,10 +9,10 @@ from twisted.internet.task import Clock
 from twisted.trial import unittest
 
 from sora import aio
-from sora.core.account_states import AccountKind
+from sora.core.accounts.account_states import AccountKind
 from sora.core.errors import StorageFull
 from sora.core.ids import AccountId
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.quota import QuotaLimits
 from sora.jobs.quota_notices import QuotaNotifier, write_quota_notice
 from sora.mail.storing.append import Appender
 from sora.storage.interfaces.model import NewMailbox

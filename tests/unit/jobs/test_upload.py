@@ -10,8 +10,8 @@ from twisted.trial import unittest
 
 from sora.config.storage import UploaderSection
 from sora.core.errors import DatabaseUnavailable, ObjectStoreUnavailable
-from sora.core.events import MailboxChanged
 from sora.core.ids import MailboxId, ModSeq
+from sora.core.processes.events import MailboxChanged
 from sora.jobs.packing import PACK_ATTEMPTS, PACK_BODIES, PACKED_MAX
 from sora.jobs.upload import Uploader
 from sora.jobs.worker import SLEEP_TIME

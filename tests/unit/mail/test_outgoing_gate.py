@@ -10,9 +10,9 @@ from twisted.internet.defer import fail, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
 import sora
-from sora.core.account_states import AccountKind
+from sora.core.accounts.account_states import AccountKind
+from sora.core.accounts.organisation_states import OrganisationState
 from sora.core.errors import DatabaseUnavailable
-from sora.core.organisation_states import OrganisationState
 from sora.mail.passed_on import SUPPLIED_MARK
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.carrier import CarrierAccepted, CarrierPostponed, CarrierRefused, OutgoingLetter

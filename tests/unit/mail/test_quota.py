@@ -5,7 +5,7 @@ from twisted.trial import unittest
 
 from sora.core.errors import NoSuchAccount, NotPermitted
 from sora.core.ids import AccountId
-from sora.core.quota import QuotaFillChange, QuotaLimits
+from sora.core.mailbox.quota import QuotaFillChange, QuotaLimits
 from sora.mail.quota import QuotaUseCases, QuotaWatch, make_root_name
 from sora.storage.interfaces.model import NewMailbox
 from tests.support.blocking_store import BlockingStore
@@ -14,7 +14,7 @@ ANN, BOB, EVE = "ann@example.org", "bob@example.org", "eve@example.net"
 
 
 class FilledTests(unittest.SynchronousTestCase):
-    """core/quota.py"""
+    """core/mailbox/quota.py"""
 
     def test_quota_warning_is_triggered_only_when_usage_rises_past_a_threshold(self) -> None:
         for before, after, reached in (

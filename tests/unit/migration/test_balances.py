@@ -4,8 +4,8 @@ import tarfile
 from typing import Any
 
 from sora.admin.migration.bulk_command import format_balance
-from sora.core.flags import SEEN
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.flags import SEEN
+from sora.core.mailbox.quota import QuotaLimits
 from sora.mail.account_report import AccountReport
 from sora.mail.storing.importing import IMPORT_ACTOR
 from sora.migration.mail_files.import_run import FileImportOptions, import_mail_files

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from sora.core.ids import UID_MAX
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.quota import QuotaLimits
 from sora.mail.storing.importing import IMPORT_ACTOR, MailboxExporter
 from sora.migration.maildir import import_mailbox, unique_ids
 from sora.migration.maildir.state_database import FILE_NAME, MaildirStateDatabase

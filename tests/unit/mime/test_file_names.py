@@ -2,8 +2,8 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from sora.core.criteria import SearchField
-from sora.core.text import fold_text
+from sora.core.language.text import fold_text
+from sora.core.search.criteria import SearchField
 from sora.mime.parse import parse_message
 from sora.mime.search_texts import make_search_texts
 from sora.mime.shown_message import find_file_name, show_message

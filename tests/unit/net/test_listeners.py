@@ -10,7 +10,7 @@ from twisted.internet.address import IPv4Address, IPv6Address, UNIXAddress
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.core.errors import ConfigurationInvalid
-from sora.core.listening import UnixAddress
+from sora.core.network.listening import UnixAddress
 from sora.net.listeners import bind_socket, find_peer_ip
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from twisted.trial import unittest
 
-from sora.core.log_output import LogDestination, LogOutput
+from sora.core.system.log_output import LogDestination, LogOutput
 from sora.observe import metrics, writer
 from sora.observe.meters import read_value
 from sora.observe.outlets import DatagramOutlet, FileOutlet, FramedTcpOutlet, StreamOutlet

@@ -8,13 +8,13 @@ from twisted.internet.defer import fail
 from twisted.trial import unittest
 
 from sora import aio
-from sora.core.account_states import AccountKind
+from sora.core.accounts.account_states import AccountKind
+from sora.core.accounts.organisation_states import OrganisationState
+from sora.core.accounts.password_marker import UNKNOWN_STAMP, make_marker
 from sora.core.errors import DatabaseUnavailable
-from sora.core.flags import DELETED, FLAGGED, SEEN
 from sora.core.ids import AccountId
-from sora.core.organisation_states import OrganisationState
-from sora.core.password_marker import UNKNOWN_STAMP, make_marker
-from sora.core.rights import RightsEdit, parse_rights
+from sora.core.mailbox.flags import DELETED, FLAGGED, SEEN
+from sora.core.mailbox.rights import RightsEdit, parse_rights
 from sora.mail.filtering.compiled_scripts import NAME_MAX, validate_script_name
 from sora.mail.mailbox.mailbox_rules import find_or_create_mailbox
 from sora.mail.storing.append import Appender

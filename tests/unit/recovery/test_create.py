@@ -12,7 +12,6 @@ from twisted.internet.task import Clock
 from sora import aio
 from sora.certificates.vault import VAULT_PREFIX, make_vault_ring
 from sora.core.errors import ObjectStoreUnavailable, StorageFull
-from sora.outbound.web_client import WebAnswer
 from sora.recovery.backup.copying import SEALED, UNAVAILABLE, ObjectCopier, list_lost_bodies
 from sora.recovery.backup.create import BackupOutcome, run_alone
 from sora.recovery.backup.inventory import NeededContent, NeededObject
@@ -22,6 +21,7 @@ from sora.storage.interfaces.leases import LeaseLost
 from sora.storage.interfaces.objects import BucketFull
 from sora.storage.s3.refusal import make_refusal
 from sora.storage.seal import KeyRing, seal_object
+from sora.transport.web_client import WebAnswer
 from tests.unit.recovery.memory_backups import DAY, FIRST, KEY, MemoryBackupCase, flip_octet
 
 LATER = FIRST + timedelta(seconds=1)

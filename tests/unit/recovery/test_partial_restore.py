@@ -6,8 +6,8 @@ from typing import Any
 from twisted.trial import unittest
 
 from sora import aio
-from sora.core.flags import DELETED, FLAGGED, SEEN, FlagChangeMode
-from sora.core.rights import RightsEdit, parse_rights
+from sora.core.mailbox.flags import DELETED, FLAGGED, SEEN, FlagChangeMode
+from sora.core.mailbox.rights import RightsEdit, parse_rights
 from sora.mail.storing.append import Appender
 from sora.recovery.errors import BackupFailed
 from sora.recovery.restore import mailbox_pairs

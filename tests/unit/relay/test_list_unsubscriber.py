@@ -5,9 +5,9 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.trial import unittest
 
-from sora.outbound.web_client import WebAnswer
 from sora.relay import list_unsubscriber
 from sora.relay.list_unsubscriber import ListUnsubscriber, UnsubscribingFailed, find_one_click_url
+from sora.transport.web_client import WebAnswer
 
 URL = "https://list.example.org/leave?id=5"
 

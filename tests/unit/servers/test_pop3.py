@@ -7,7 +7,7 @@ from twisted.internet.defer import fail
 
 from sora.core import limits
 from sora.core.errors import BodyUnavailable, CommitUnknown, DatabaseUnavailable
-from sora.core.flags import DELETED, FlagChangeMode
+from sora.core.mailbox.flags import DELETED, FlagChangeMode
 from sora.mail.reading.body_reader import CachedBodyReader
 from sora.mail.selected.maildrop import AT_ONCE_MAX, DELETED_KEYWORD
 from sora.protocols.pop3.responses import stuff_dots

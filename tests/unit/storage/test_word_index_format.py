@@ -7,10 +7,10 @@ from random import Random
 import attrs
 from twisted.trial import unittest
 
-from sora.core.criteria import SearchField, TextCriterion, make_word_criterion
 from sora.core.errors import Corrupt
-from sora.core.text import fold_text
-from sora.core.word_patterns import SoughtWords, WordMatch, make_patterns, match_substring
+from sora.core.language.text import fold_text
+from sora.core.language.word_patterns import SoughtWords, WordMatch, make_patterns, match_substring
+from sora.core.search.criteria import SearchField, TextCriterion, make_word_criterion
 from sora.protocols.jmap.search_terms import make_term_criteria, split_terms
 from sora.storage import word_index
 from sora.storage.text_matching import make_text_test

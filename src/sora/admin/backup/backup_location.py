@@ -13,7 +13,7 @@ from sora.app.wiring.objects import open_stored_objects
 from sora.config.location import OBJECTS_DIRECTORY
 from sora.config.model import Configuration
 from sora.core.errors import ConfigurationInvalid
-from sora.core.file_status import is_present, is_regular_file
+from sora.core.system.file_status import is_present, is_regular_file
 from sora.host.setup.files import is_hanging
 from sora.recovery.backup.repository import BackupRepository
 from sora.recovery.errors import BackupFailed

@@ -20,7 +20,7 @@ from sora.admin.terminal import (
     print_text,
 )
 from sora.core.errors import ConfigurationInvalid, StorageFull
-from sora.core.units import parse_retention
+from sora.core.formats.units import parse_retention
 
 if TYPE_CHECKING:
     from sora.aio import Reactor

@@ -23,8 +23,8 @@ from sora.config.host_resources import count_usable_processors
 from sora.config.location import has_state
 from sora.config.model import Configuration
 from sora.config.storage import EmbeddedSection
-from sora.core.file_status import is_present
 from sora.core.ids import PermanentId
+from sora.core.system.file_status import is_present
 from sora.embedded.lock import StateInUse
 from sora.host.setup.unit import ACCOUNT
 from sora.mail.account_report import AccountReport

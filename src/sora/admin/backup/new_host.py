@@ -29,7 +29,7 @@ from sora.config.load import SecretRequirement, parse_configuration
 from sora.config.location import HOST_FILE
 from sora.config.model import Configuration
 from sora.core.errors import SoraError
-from sora.core.file_status import is_folder, is_link, is_present, is_regular_file
+from sora.core.system.file_status import is_folder, is_link, is_present, is_regular_file
 from sora.host.container import volumes
 from sora.host.setup import host, postfix, root_alias, sender_rewriting, spam_filter, unit
 from sora.host.setup.answers import parse_domain

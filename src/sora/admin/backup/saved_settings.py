@@ -16,7 +16,7 @@ from sora.config import kinds
 from sora.config.load import OPTIONAL_VARIABLE
 from sora.config.model import Configuration
 from sora.config.setting import Setting, list_settings
-from sora.core.log_output import LogDestination, parse_log_output
+from sora.core.system.log_output import LogDestination, parse_log_output
 
 PLAIN_PATH: Final = re.compile(r"[\w/.+@ -]+")
 """A path without characters that have a meaning to other programs.

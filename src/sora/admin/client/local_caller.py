@@ -18,7 +18,7 @@ from sora.app.wiring.operations import add_cells, make_api_services, make_local_
 from sora.config import host_resources
 from sora.config.model import Configuration
 from sora.core.errors import Impossible
-from sora.core.process_requests import ProcessRequest
+from sora.core.processes.process_requests import ProcessRequest
 from sora.rest.operation import parse_request
 from sora.rest.problem import RequestProblem
 

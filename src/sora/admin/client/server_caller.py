@@ -20,7 +20,7 @@ from sora.admin.command_audit import describe_command, describe_origin, get_comm
 from sora.admin.terminal import print_note
 from sora.app.control.client import ControlRequestRefused, ServerNotRunning, send_control_request
 from sora.config.location import locate_server
-from sora.core.process_requests import (
+from sora.core.processes.process_requests import (
     BEGIN_COMMAND,
     END_COMMAND,
     RUN_OPERATION,

@@ -27,8 +27,8 @@ from sora.admin.terminal import (
     yes_option,
 )
 from sora.administration.operations.access import AccountAccess, SecuredAccount, end_access, list_access, secure_account
-from sora.core.access_kinds import AccessDirection, AccessKind, SecuringEffect
-from sora.core.address import format_names
+from sora.core.accounts.access_kinds import AccessDirection, AccessKind, SecuringEffect
+from sora.core.addressing.address import format_names
 from sora.mail.access.entries import MEMBER, UNKNOWN_MAKER, AccessEntry, FolderAccess, select_entries
 
 _HEADINGS: Final = {

@@ -13,8 +13,8 @@ from sora.admin.invocation import Invocation, exit_refused, pass_invocation
 from sora.admin.parameters import add_account_argument, make_callback
 from sora.admin.terminal import format_time, json_option, make_visible, print_lines, print_note
 from sora.administration.operations.debugging import DebugState, end_debug, get_debug, start_debug
+from sora.core.formats.units import parse_duration
 from sora.core.limits import DEBUG_TIME_MAX
-from sora.core.units import parse_duration
 from sora.observe.command_log import ClientCommand
 
 _POLL_INTERVAL: Final = 0.5

@@ -13,7 +13,7 @@ from sora.admin.parameters import address_callback, email_option
 from sora.admin.terminal import confirm, json_option, print_note, print_text, yes_option
 from sora.administration.operations.leaving import leave_account
 from sora.administration.operations.profiles import AccountProfile
-from sora.core.address import CATCH_ALL
+from sora.core.addressing.address import CATCH_ALL
 
 _DOMAIN_LOCAL_PARTS: Final = (CATCH_ALL, "postmaster", "abuse", "root")
 """The local parts of addresses that serve a domain, and not a person."""

@@ -13,7 +13,7 @@ from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import domain_callback
 from sora.admin.terminal import TerminalTable, format_octets, json_option
 from sora.administration.operations.overview import CSV_HEADINGS, AccountOverview, list_csv_cells, list_overview
-from sora.core.units import format_size
+from sora.core.formats.units import format_size
 from sora.storage.interfaces.accounts import AccountStatus
 
 

@@ -14,7 +14,7 @@ from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import address_callback, domain_callback, moment_callback
 from sora.admin.terminal import json_option, make_visible, print_json, print_note, print_text
 from sora.administration.operations.audit import get_audit
-from sora.core.units import format_duration
+from sora.core.formats.units import format_duration
 from sora.storage.interfaces.audit_trail import PARTLY_DONE, UNFINISHED, PastAuditEvent
 
 PAGE_SIZE: Final = 1_000

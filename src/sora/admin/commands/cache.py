@@ -6,7 +6,7 @@ from sora.admin.audit_rules import RECORDED_TEXT, reads_only
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.terminal import TerminalTable, confirm, json_option, print_json, print_rows, print_text, yes_option
 from sora.administration.operations.cache import CacheMetric, get_cache_metrics, get_cache_stats, purge_cache
-from sora.core.units import format_duration
+from sora.core.formats.units import format_duration
 
 
 @click.group()

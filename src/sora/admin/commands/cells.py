@@ -11,7 +11,7 @@ from sora.admin.audit_rules import RECORDED_TEXT, reads_only
 from sora.admin.command_audit import get_command_record, record_command
 from sora.admin.invocation import REFUSED, TEMPORARY, Invocation, pass_invocation
 from sora.admin.terminal import format_octets, json_option, print_json, print_note, print_rows, print_text
-from sora.core.address import normalize_domain_name, parse_recipient
+from sora.core.addressing.address import normalize_domain_name, parse_recipient
 from sora.core.errors import SoraError
 from sora.storage.interfaces.cells import CellRow, OutdatedAccount
 

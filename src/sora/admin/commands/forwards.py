@@ -23,7 +23,7 @@ from sora.administration.operations.forwards import (
     review_forwards,
     set_forward,
 )
-from sora.core.account_states import AccountState
+from sora.core.accounts.account_states import AccountState
 from sora.core.errors import AddressInvalid, Impossible, NewDomain, NoSuchAccount, SoraError, Temporary
 from sora.mail.delivery.forwards import parse_target
 

@@ -14,7 +14,14 @@ from sora.admin.invocation import Invocation, exit_refused, exit_with_error, pas
 from sora.admin.terminal import COLUMN_GAP, TerminalTable, json_option, print_json, print_text
 from sora.app.control.client import ControlRequestRefused, ServerNotRunning, describe_dead_plugins, send_control_request
 from sora.config.model import Configuration
-from sora.core.process_requests import CLUSTER_STATUS, HEALTH, IMPAIRMENT, NoDetails, ProcessRequest, describe_cluster
+from sora.core.processes.process_requests import (
+    CLUSTER_STATUS,
+    HEALTH,
+    IMPAIRMENT,
+    NoDetails,
+    ProcessRequest,
+    describe_cluster,
+)
 
 if TYPE_CHECKING:
     from sora.administration.operations.health import Health

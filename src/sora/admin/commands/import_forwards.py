@@ -27,6 +27,7 @@ from sora.admin.terminal import (
     print_note,
     print_text,
 )
+from sora.administration.account_files.passwd_file import SkippedPasswdLine
 from sora.administration.operations.accounts import ALIASES_MAX, add_alias, list_account_summaries
 from sora.administration.operations.domain_links import add_alias_domain, list_domain_links
 from sora.administration.operations.forwards import set_forward
@@ -35,11 +36,10 @@ from sora.administration.operations.organisations import CountedOrganisation, ge
 from sora.administration.operations.profile_changes import update_profile
 from sora.administration.parameters import PAGE_SIZE_MAX
 from sora.app.wiring.forwards import make_forward_rules
-from sora.auth.passwd_file import SkippedPasswdLine
-from sora.core.account_states import AccountState
-from sora.core.address import CATCH_ALL
+from sora.core.accounts.account_states import AccountState
+from sora.core.addressing.address import CATCH_ALL
+from sora.core.addressing.senders import is_inside
 from sora.core.errors import Impossible, NoSuchAccount, NotPermitted, SoraError
-from sora.core.senders import is_inside
 from sora.mail.delivery.forwards import ForwardRules
 from sora.migration.addresses.map_file import AddressMap, MapEntry, read_address_map
 from sora.migration.addresses.plan import (

@@ -20,10 +20,10 @@ from sora.admin.migration.account_import import (
 )
 from sora.admin.parameters import domain_callback
 from sora.admin.terminal import dry_run_option, json_option
+from sora.administration.account_files.passwd_file import PasswdUser, SkippedPasswdLine, read_passwd_file
 from sora.app.command_storage import CommandStorage
-from sora.auth.passwd_file import PasswdUser, SkippedPasswdLine, read_passwd_file
+from sora.core.accounts.organisation_states import describe_owner_choice
 from sora.core.errors import AccountExists, LimitReached, NoSuchAccount
-from sora.core.organisation_states import describe_owner_choice
 from sora.protocols.sasl.passwords import find_scram_keys
 from sora.storage.interfaces.accounts import AccountStatus, describe_taken_address
 

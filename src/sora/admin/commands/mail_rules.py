@@ -34,9 +34,9 @@ from sora.administration.operations.mail_rules import (
     set_forward_ban,
 )
 from sora.administration.parameters import PAGE_SIZE_MAX
-from sora.core.encoding import decode_file_text
+from sora.core.addressing.senders import is_top_level, parse_sender_entry, refuse_own_domains
 from sora.core.errors import AddressInvalid, Impossible, LimitReached
-from sora.core.senders import is_top_level, parse_sender_entry, refuse_own_domains
+from sora.core.formats.encoding import decode_file_text
 from sora.storage.interfaces.mail_rules import BLOCKED_SENDERS_MAX
 
 _FILE_MAX: Final = 16_777_216

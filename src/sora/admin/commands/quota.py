@@ -24,8 +24,8 @@ from sora.administration.operations.quotas import (
     set_domain_quota,
     set_quota,
 )
-from sora.core.quota import QuotaUsage
-from sora.core.units import format_size
+from sora.core.formats.units import format_size
+from sora.core.mailbox.quota import QuotaUsage
 
 
 def _parse_count(text: str) -> int:

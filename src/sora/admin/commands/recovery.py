@@ -25,19 +25,19 @@ from sora.admin.terminal import (
     yes_option,
 )
 from sora.administration.operations.accounts import refuse_held_account
-from sora.administration.operations.recovery import (
+from sora.administration.operations.deleted_mail import (
     LISTED_MAX,
     PurgedMessages,
     get_deleted_usage,
-    get_hold,
     list_deleted_mailboxes,
     list_deleted_messages,
     purge_messages,
     restore_mailbox,
 )
-from sora.administration.operations.recovery import restore_messages as restore_messages_
+from sora.administration.operations.deleted_mail import restore_messages as restore_messages_
+from sora.administration.operations.legal_holds import get_hold
 from sora.core.errors import NoSuchMailbox
-from sora.core.units import format_duration
+from sora.core.formats.units import format_duration
 from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name
 from sora.mail.mailbox.recovery import RestoredPart
 from sora.self_service.recovery import DeletedMailbox, DeletedMessage, RestoredMessageCount, RestoredTree

@@ -13,7 +13,7 @@ from sora.admin.invocation import REFUSED, Invocation, pass_invocation
 from sora.admin.parameters import add_account_argument, make_callback, parse_moment
 from sora.admin.terminal import TerminalTable, format_time, json_option, print_json, print_note
 from sora.administration.operations.search import find_messages
-from sora.core.units import parse_retention
+from sora.core.formats.units import parse_retention
 from sora.rest.json_values import to_json_value
 from sora.self_service.search import PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX
 from sora.self_service.summaries import Summary

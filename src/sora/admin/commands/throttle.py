@@ -10,9 +10,9 @@ from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.terminal import TerminalTable, json_option, print_json, print_text
 from sora.administration.operations.throttle import forgive, list_throttled
 from sora.auth.throttle import ThrottledParty
-from sora.core.address import parse_account_address
+from sora.core.addressing.address import parse_account_address
 from sora.core.errors import AddressInvalid
-from sora.core.units import format_duration
+from sora.core.formats.units import format_duration
 
 
 def _parse_target(_: click.Context, __: click.Parameter, value: str | None) -> dict[str, str]:

@@ -13,7 +13,7 @@ from sora.admin.invocation import REFUSED, Invocation, pass_invocation
 from sora.admin.parameters import address_callback, moment_callback
 from sora.admin.terminal import json_option, make_visible, print_json, print_note, print_text
 from sora.administration.operations.trace import TracedMessage, TracedMessages, list_waiting_messages, trace_message
-from sora.core.units import format_duration
+from sora.core.formats.units import format_duration
 from sora.storage.interfaces.deliveries import DeliveryFate
 from sora.storage.interfaces.outbox import OutboxState
 

@@ -11,7 +11,7 @@ from sora.admin.invocation import MISUSED, REFUSED, Invocation, exit_refused, pa
 from sora.admin.parameters import dns_server_option, domain_callback
 from sora.admin.terminal import json_option, print_note
 from sora.core.errors import ConfigurationInvalid
-from sora.core.file_status import is_present
+from sora.core.system.file_status import is_present
 from sora.host.setup.unit import CONFIG
 
 

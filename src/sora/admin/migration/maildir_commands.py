@@ -26,7 +26,7 @@ from sora.admin.parameters import (
     read_user_lines,
 )
 from sora.admin.terminal import dry_run_option, json_option
-from sora.core.address import format_names
+from sora.core.addressing.address import format_names
 from sora.core.errors import SoraError
 from sora.mail.mailbox.mailbox_rules import SPECIAL_USES
 from sora.migration.maildir.folder_names import FolderLayout

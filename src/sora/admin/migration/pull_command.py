@@ -18,7 +18,7 @@ from sora.admin.parameters import (
     size_callback,
 )
 from sora.admin.terminal import dry_run_option, json_option, print_text
-from sora.core.units import parse_duration
+from sora.core.formats.units import parse_duration
 
 if TYPE_CHECKING:
     from sora.migration.bulk_run import BulkRun

@@ -14,7 +14,7 @@ from typing import Final
 
 from sora.admin.terminal import print_text
 from sora.core.errors import Impossible, SoraError
-from sora.core.file_status import is_folder, is_present
+from sora.core.system.file_status import is_folder, is_present
 from sora.host.container import volumes
 from sora.host.container.image_settings import update_settings
 from sora.host.container.variables import HostVariables, follow_variables, read_variables, record_variables

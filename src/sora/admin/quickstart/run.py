@@ -23,8 +23,8 @@ from sora.config.location import format_config_option
 from sora.config.model import Configuration
 from sora.config.servers import HTTP_API, USER_API, ServerSection
 from sora.core.errors import ConfigurationInvalid, SoraError
-from sora.core.file_status import is_present
-from sora.core.listening import TcpAddress
+from sora.core.network.listening import TcpAddress
+from sora.core.system.file_status import is_present
 from sora.host.setup import (
     answers,
     certificate,

@@ -19,16 +19,16 @@ from sora.administration.server_credentials import (
     list_credential_entries,
     list_server_credentials,
 )
-from sora.core.access_kinds import SERVER_KINDS, AccessKind
-from sora.core.account_states import AccountState
-from sora.core.address import format_names
+from sora.core.accounts.access_kinds import SERVER_KINDS, AccessKind
+from sora.core.accounts.account_states import AccountState
+from sora.core.addressing.address import format_names
 from sora.core.errors import Impossible, Temporary
-from sora.core.process_requests import CONNECTIONS_KICK, ConnectionFilter
+from sora.core.processes.process_requests import CONNECTIONS_KICK, ConnectionFilter
+from sora.mail.access.connections import OpenConnections, find_open_connections
 from sora.mail.access.entries import MEMBER, UNKNOWN_MAKER, AccessEntry, select_entries
 from sora.rest.operation import OperationList, body, query
 from sora.rest.problem import RequestProblem
 from sora.rest.value_kinds import DATE_TIME, AuditRule, choice, list_of, text
-from sora.self_service.connections import OpenConnections, find_open_connections
 from sora.storage.interfaces.accounts import AccountChangeScope, AccountRow, AccountStatus
 from sora.storage.interfaces.forwards import ForwardSummary
 

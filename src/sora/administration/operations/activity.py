@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import attrs
 
 from sora.administration.caller import AdministrationCaller
-from sora.core.process_requests import HISTORY, RECENT_WARNINGS, HistorySpan, NoDetails
+from sora.core.processes.process_requests import HISTORY, RECENT_WARNINGS, HistorySpan, NoDetails
 from sora.rest.operation import NoParameters, OperationList, query
 from sora.rest.value_kinds import integer
 

@@ -3,7 +3,7 @@
 import attrs
 
 from sora.administration.caller import AdministrationCaller
-from sora.core.process_requests import CLUSTER_LEAVE, CLUSTER_MEMBERS, CLUSTER_STATUS, NoDetails
+from sora.core.processes.process_requests import CLUSTER_LEAVE, CLUSTER_MEMBERS, CLUSTER_STATUS, NoDetails
 from sora.rest.operation import NoParameters, OperationList
 
 OPERATIONS = OperationList()

@@ -5,7 +5,7 @@ import attrs
 from sora.administration.caller import AdministrationCaller
 from sora.administration.domains import find_removal_obstacle, release_members, remove_domain
 from sora.administration.operations.quotas import OneDomain
-from sora.core.address import format_names
+from sora.core.addressing.address import format_names
 from sora.core.errors import Impossible
 from sora.rest.operation import OperationList
 

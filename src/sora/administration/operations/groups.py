@@ -12,9 +12,9 @@ from sora.administration.group_members import GroupChange, plan_group_changes
 from sora.administration.operations.mailboxes import NAME, RIGHTS, Mailbox, make_mailbox_answer, parse_given_rights
 from sora.administration.operations.quotas import OneDomain
 from sora.administration.parameters import ADDRESS, ADDRESS_PATTERN, DOMAIN, make_address_parser
-from sora.core.account_name import normalize_account_name
+from sora.core.accounts.account_name import normalize_account_name
 from sora.core.errors import AccountExists, Impossible, NoSuchAccount
-from sora.core.rights import LETTERS
+from sora.core.mailbox.rights import LETTERS
 from sora.mail.mailbox.mailbox_rules import validate_mailbox_name
 from sora.rest.operation import OperationList, body, path, query
 from sora.rest.value_kinds import AuditRule, ValueRole, list_of, text, without_length

@@ -14,7 +14,7 @@ import attrs
 
 from sora.administration.caller import AdministrationCaller, ConfiguredServer
 from sora.core.errors import DatabaseEmpty, SoraError, Temporary
-from sora.core.process_requests import CLUSTER_STATUS, SIGN_IN_QUEUE, NodeStatus, NoDetails, describe_cluster
+from sora.core.processes.process_requests import CLUSTER_STATUS, SIGN_IN_QUEUE, NodeStatus, NoDetails, describe_cluster
 from sora.recovery.states import LAG_MAX, DatabaseState, explain_state, find_state
 from sora.rest.operation import NoParameters, OperationList, path
 from sora.rest.problem import RequestProblem

@@ -14,8 +14,8 @@ from sora.administration.operations.quotas import OneDomain, Same
 from sora.administration.organisations import change_terms, create_customer
 from sora.administration.owners import declare_default_owner
 from sora.administration.parameters import DOMAIN, page_size
+from sora.core.accounts.organisation_states import OrganisationState
 from sora.core.errors import NoSuchAccount
-from sora.core.organisation_states import OrganisationState
 from sora.rest.json_values import make_answer
 from sora.rest.operation import OperationList, body, query
 from sora.rest.value_kinds import BOOLEAN, AuditRule, ValueRole, choice, integer, nullable, text

@@ -10,10 +10,10 @@ from sora.administration.caller import AdministrationCaller, ApiServices
 from sora.administration.cells import list_domain_services
 from sora.administration.operations.accounts import Account, ListAccounts, make_account_answer
 from sora.administration.parameters import DOMAIN
-from sora.core.csv_rows import BYTE_ORDER_MARK, format_csv_rows
+from sora.core.addressing.senders import is_inside
 from sora.core.errors import ConfigurationInvalid
+from sora.core.formats.csv_rows import BYTE_ORDER_MARK, format_csv_rows
 from sora.core.ids import AccountId
-from sora.core.senders import is_inside
 from sora.mail.delivery.forwards import list_outside_targets
 from sora.rest.json_values import make_answer
 from sora.rest.operation import OperationList, query

@@ -9,7 +9,7 @@ import attrs
 
 from sora.administration.caller import AdministrationCaller
 from sora.administration.parameters import DOMAIN, OneAccount
-from sora.core.quota import QuotaUsage
+from sora.core.mailbox.quota import QuotaUsage
 from sora.rest.operation import OperationList, body, path
 from sora.rest.value_kinds import ValueRole, integer, nullable
 

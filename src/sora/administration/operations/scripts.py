@@ -6,7 +6,7 @@ import attrs
 
 from sora.administration.caller import AdministrationCaller
 from sora.administration.parameters import OneAccount
-from sora.core.address import format_names
+from sora.core.addressing.address import format_names
 from sora.core.ids import AccountId
 from sora.rest.json_values import make_answer
 from sora.rest.operation import OperationList, path, query, raw_body

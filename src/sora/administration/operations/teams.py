@@ -16,7 +16,7 @@ from sora.administration.teams import (
     has_sharing,
     require_team,
 )
-from sora.core.account_states import AccountState
+from sora.core.accounts.account_states import AccountState
 from sora.rest.operation import OperationList, body, query
 from sora.rest.value_kinds import BOOLEAN, AuditRule, ValueRole, text
 

@@ -8,7 +8,7 @@ import attrs
 from sora.administration.caller import AdministrationCaller
 from sora.administration.parameters import ADDRESS
 from sora.auth.throttle import ThrottledParty
-from sora.core.process_requests import (
+from sora.core.processes.process_requests import (
     SIGN_IN_CACHE,
     THROTTLE_CLEAR,
     THROTTLE_LIST,

@@ -21,9 +21,9 @@ from sora.administration.caller import AdministrationCaller
 from sora.administration.operations.search import AccountReader, open_account, resolve_special_use
 from sora.administration.parameters import ADDRESS, OneAccount
 from sora.core.errors import Impossible, MailboxExists
-from sora.core.flags import FlagChangeMode
+from sora.core.mailbox.flags import FlagChangeMode
 from sora.core.mailbox.names import SEPARATOR
-from sora.core.rights import combine_grants
+from sora.core.mailbox.rights import combine_grants
 from sora.mail.mailbox.duplicates import find_duplicates, plan_merge
 from sora.mail.mailbox.mailbox_rules import validate_mailbox_name
 from sora.mail.mailbox.recovery import MailRecovery

@@ -8,7 +8,7 @@ import attrs
 from sora.administration.caller import AdministrationCaller
 from sora.administration.cells import count_all_accounts, list_domain_services
 from sora.administration.parameters import ADDRESS, DOMAIN, page_size
-from sora.core.account_states import AccountKind
+from sora.core.accounts.account_states import AccountKind
 from sora.core.errors import NoSuchAccount
 from sora.rest.operation import OperationList, path, query
 from sora.rest.value_kinds import ValueRole, integer, text

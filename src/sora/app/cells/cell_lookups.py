@@ -10,10 +10,10 @@ from twisted.internet.defer import Deferred
 
 from sora import aio
 from sora.aio import Reactor, returns_deferred
-from sora.core.bounded_cache import BoundedCache
 from sora.core.errors import AccountMoved, DatabaseUnavailable, SoraError, Temporary
 from sora.core.ids import AccountId
-from sora.core.quota import QuotaRoom
+from sora.core.mailbox.quota import QuotaRoom
+from sora.core.toolkit.bounded_cache import BoundedCache
 from sora.observe import metrics
 from sora.storage.interfaces.accounts import LoginAccount, RecipientRow, SignInStore
 from sora.storage.interfaces.api_keys import ApiKey

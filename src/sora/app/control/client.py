@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from sora.core.errors import Temporary
-from sora.core.process_requests import HEALTH, NoDetails, ProcessRequest
+from sora.core.processes.process_requests import HEALTH, NoDetails, ProcessRequest
 
 SOCKET_NAME: Final = "control"
 """The name of the control socket in the state directory."""

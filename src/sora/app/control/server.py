@@ -18,7 +18,7 @@ from sora import aio
 from sora.aio import Reactor
 from sora.app.control.client import INTERNAL_ERROR, SOCKET_NAME, shorten_socket_path
 from sora.core.errors import ConfigurationInvalid, SoraError
-from sora.core.listening import UnixAddress
+from sora.core.network.listening import UnixAddress
 from sora.net import listeners
 
 LINE_MAX: Final = 8_388_608

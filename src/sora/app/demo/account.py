@@ -15,11 +15,11 @@ from sora.config.auth import AuthSection
 from sora.config.location import DEMO_PASSWORD_FILE
 from sora.config.model import Configuration
 from sora.config.servers import HTTP_API, USER_API
-from sora.core.account_states import AccountKind
+from sora.core.accounts.account_states import AccountKind
 from sora.core.errors import AccountExists
-from sora.core.file_status import is_present
 from sora.core.ids import AccountId
-from sora.core.listening import TcpAddress
+from sora.core.network.listening import TcpAddress
+from sora.core.system.file_status import is_present
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.protocols.sasl.passwords import hash_password
 from sora.protocols.sasl.scram import make_stored_keys

@@ -11,7 +11,7 @@ from twisted.python.failure import Failure
 
 from sora import aio
 from sora.aio import Reactor
-from sora.core.process_requests import HistoryLines
+from sora.core.processes.process_requests import HistoryLines
 from sora.observe.meters import Snapshot
 
 SAMPLE_INTERVAL: Final = 30.0

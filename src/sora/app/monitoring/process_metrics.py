@@ -12,7 +12,7 @@ from sora.aio import Reactor, run_in_own_thread
 from sora.app.processes.process_limits import find_cache_directory
 from sora.config.model import Configuration
 from sora.config.servers import MAIL
-from sora.core.file_status import is_present
+from sora.core.system.file_status import is_present
 from sora.embedded.postgres import find_data_directory
 from sora.observe import metrics, server_metrics, storage_metrics
 from sora.observe.meters import Series, Snapshot, set_total

@@ -9,7 +9,7 @@ from twisted.logger import Logger
 from sora import aio
 from sora.aio import Reactor
 from sora.config.model import Configuration
-from sora.core.readiness import READY, NodeState, Readiness
+from sora.core.processes.readiness import READY, NodeState, Readiness
 
 WATCH_INTERVAL: Final = 1.5
 """Seconds between two checks."""

@@ -19,7 +19,7 @@ from sora.aio import Reactor
 from sora.app.processes import process_channel
 from sora.app.processes.supervisor import ChildFailed
 from sora.core.errors import ConfigurationInvalid
-from sora.core.process_requests import RequestMessage
+from sora.core.processes.process_requests import RequestMessage
 from sora.observe.meters import Snapshot
 from sora.observe.metric_sums import decode_changes
 

@@ -10,7 +10,7 @@ from typing import Final
 from twisted.internet.interfaces import IDelayedCall
 
 from sora.aio import Reactor
-from sora.core.events import (
+from sora.core.processes.events import (
     DescriptionsChanged,
     FeedEvent,
     FeedLost,

@@ -38,7 +38,7 @@ _NEW_OBJECTS_MAX: Final = 200_000
 """New objects after which Python looks for unused ones that refer to each other."""
 _LIBRARIES: Final = dict.fromkeys(
     ("sora.jobs.text_index.build_folded_segment", "sora.storage.word_index.build_word_index"),
-    "sora.core.signature_tables",
+    "sora.core.search.signature_tables",
 )
 """The functions that need numpy, and their module that imports it. numpy reserves more than 100 MB of address space."""
 _IGNORED_SIGNALS: Final = ("SIGTERM", "SIGINT", "SIGHUP", "SIGUSR1", "SIGUSR2")

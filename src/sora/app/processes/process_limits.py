@@ -9,7 +9,7 @@ import attrs
 from sora.config import host_resources
 from sora.config.model import Configuration
 from sora.config.storage import DatabaseSection
-from sora.core.file_status import is_folder
+from sora.core.system.file_status import is_folder
 from sora.storage.postgres.connection.settings import DatabaseSettings
 
 POOL_MIN: Final = 2

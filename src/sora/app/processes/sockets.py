@@ -8,7 +8,7 @@ import attrs
 
 from sora.config.servers import ServerSection
 from sora.core.errors import ConfigurationInvalid
-from sora.core.listening import Address, TcpAddress, UnixAddress
+from sora.core.network.listening import Address, TcpAddress, UnixAddress
 from sora.net import listeners
 
 

@@ -12,8 +12,8 @@ from typing import Any, Final
 from sora.app.shared_state.decision_file import AFFINITY_FILE, DRAINED_FILE, OperatorDecisions
 from sora.cluster.kinds import DECISION
 from sora.cluster.ledger import ClusterFact
-from sora.core import process_requests as requests
-from sora.core.process_requests import RequestMessage
+from sora.core.processes import process_requests as requests
+from sora.core.processes.process_requests import RequestMessage
 
 DECISIONS_FILE: Final = "decided.json"
 """The file in the state directory with the number and the text of each decision."""

@@ -24,7 +24,7 @@ from sora.config.cluster import ClusterSection
 from sora.config.model import Configuration
 from sora.config.secret import decode_key
 from sora.core.errors import ConfigurationInvalid
-from sora.core.process_requests import (
+from sora.core.processes.process_requests import (
     COMMAND_LINES,
     CONNECTIONS_COUNT,
     CONNECTIONS_KICK,
@@ -36,7 +36,7 @@ from sora.core.process_requests import (
     NodeStatus,
     RequestMessage,
 )
-from sora.core.readiness import NodeState, Readiness
+from sora.core.processes.readiness import NodeState, Readiness
 
 if TYPE_CHECKING:
     # A server without a cluster does not import ZeroMQ: that saves memory.

@@ -26,7 +26,7 @@ from sora.config.letsencrypt import TLS
 from sora.config.model import Configuration
 from sora.config.servers import AUTOCONFIG, CHALLENGES, JOBS_PROCESS_TYPES, ServerSection
 from sora.core.errors import Impossible
-from sora.core.process_requests import OperationOutcome, ProcessRequest, RequestMessage
+from sora.core.processes.process_requests import OperationOutcome, ProcessRequest, RequestMessage
 from sora.net.listeners import ServerListener, start_listeners
 from sora.net.tls import ServerCertificates
 from sora.recovery.states import Activity

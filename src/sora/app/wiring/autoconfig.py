@@ -8,8 +8,8 @@ from sora.app.hostname import find_hostname
 from sora.config.location import find_dkim_record_file
 from sora.config.model import Configuration
 from sora.config.servers import AUTOCONFIG, USER_API, ServerSection
-from sora.core.listening import TcpAddress
-from sora.core.mail_service import IMAP, JMAP, MAIL_SERVICES, POP3, SIEVE, MailService
+from sora.core.network.listening import TcpAddress
+from sora.core.network.mail_service import IMAP, JMAP, MAIL_SERVICES, POP3, SIEVE, MailService
 from sora.protocols.autoconfig.offer import AutoconfigOffer, OAuthClient
 
 if TYPE_CHECKING:

@@ -23,7 +23,7 @@ from sora.auth.throttle import ThrottleRules
 from sora.config.model import Configuration
 from sora.config.servers import SIGN_IN_TYPES, SINGLE_PROCESS_TYPES, ServerSection
 from sora.core import limits
-from sora.core.listening import TcpAddress
+from sora.core.network.listening import TcpAddress
 from sora.net.client_connection import ClientConnectionFactory
 from sora.net.connection_limits import ConnectionLimits, TrustedProxies
 from sora.net.listeners import ServerListener, start_listeners

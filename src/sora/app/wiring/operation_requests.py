@@ -12,7 +12,7 @@ from sora.administration.operations.table import OPERATIONS
 from sora.administration.runner import prepare_call, run_call
 from sora.app.wiring.operations import make_local_administrator
 from sora.core.errors import SoraError
-from sora.core.process_requests import (
+from sora.core.processes.process_requests import (
     BEGIN_COMMAND,
     END_COMMAND,
     RUN_OPERATION,

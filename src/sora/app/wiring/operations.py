@@ -19,8 +19,8 @@ from sora.administration.caller import (
 from sora.app.wiring.forwards import make_forward_rules
 from sora.auth.new_password import make_hasher
 from sora.config.model import Configuration
+from sora.mail.access.connections import ProcessQuery
 from sora.rest.operation import OperationList
-from sora.self_service.connections import ProcessQuery
 from sora.storage.interfaces.api_keys import ApiKey, ApiKeyAccess
 
 if TYPE_CHECKING:

@@ -25,7 +25,9 @@ from sora.auth.throttle import FactListener
 from sora.config.model import Configuration
 from sora.config.servers import METRICS, USER_API, ServerSection
 from sora.core import limits
-from sora.core.events import (
+from sora.core.ids import AccountId
+from sora.core.network.listening import TcpAddress, parse_address
+from sora.core.processes.events import (
     AccountFeedEvent,
     AccountLeftCell,
     BackendChanged,
@@ -39,8 +41,6 @@ from sora.core.events import (
     SignInsEnded,
     SwitchesChanged,
 )
-from sora.core.ids import AccountId
-from sora.core.listening import TcpAddress, parse_address
 from sora.mail.address_directory import AddressDirectory
 from sora.mail.delivery.recipient_admission import RecipientAdmission
 from sora.mail.delivery.recipient_lookup import resolve_recipients

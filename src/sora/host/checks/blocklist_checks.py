@@ -4,7 +4,7 @@ import re
 from ipaddress import IPv4Address
 from typing import Final, NamedTuple
 
-from sora.core.file_status import is_present
+from sora.core.system.file_status import is_present
 from sora.host.checks.examined_service import DoctorFinding, ExaminedService, make_error, make_warning
 from sora.host.setup import filter_resolver, spam_filter
 from sora.net.dns_client import DNS_PORT, DnsClient, DnsQuery, DnsUnavailable

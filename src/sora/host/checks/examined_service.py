@@ -10,7 +10,7 @@ import attrs
 from sora.config.host_role import HostRole, find_host_role
 from sora.config.location import DEMO_PASSWORD_FILE, format_config_option
 from sora.config.model import Configuration
-from sora.core.file_status import is_present
+from sora.core.system.file_status import is_present
 from sora.host.configuration_check import RemarkSeverity
 from sora.host.setup.sender_rewriting import REVERSE_MAP
 

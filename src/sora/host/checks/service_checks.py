@@ -18,8 +18,8 @@ from sora.config.location import HOST_FILE
 from sora.config.servers import AUTOCONFIG
 from sora.core.errors import Temporary
 from sora.core.limits import FREE_SPACE_FACTOR
-from sora.core.listening import TcpAddress
 from sora.core.mailbox.names import INBOX
+from sora.core.network.listening import TcpAddress
 from sora.host.checks.examined_service import (
     NO_DATABASE,
     ONLY_PROXIES,

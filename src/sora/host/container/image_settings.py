@@ -13,7 +13,7 @@ import stat
 from pathlib import Path
 from typing import Final
 
-from sora.core.file_status import is_folder, is_link, is_present, is_regular_file
+from sora.core.system.file_status import is_folder, is_link, is_present, is_regular_file
 from sora.host.setup import host
 from sora.storage.disk.root_access import FileOwner, write_file_safely
 

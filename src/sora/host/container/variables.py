@@ -15,7 +15,7 @@ import attrs
 from sora.config.load import SecretRequirement, load_configuration, parse_configuration
 from sora.config.model import Configuration
 from sora.core.errors import ConfigurationInvalid, Impossible
-from sora.core.file_status import is_present
+from sora.core.system.file_status import is_present
 from sora.host.container import volumes
 from sora.host.setup import answers, configuration, host, unit
 from sora.host.setup import container_engine as engine

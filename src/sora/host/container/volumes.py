@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from sora.core.errors import Impossible
-from sora.core.file_status import is_present
+from sora.core.system.file_status import is_present
 from sora.storage.disk.root_access import write_file_safely
 
 MOUNT_POINTS: Final = {

@@ -11,8 +11,8 @@ import idna
 
 from sora.config.kinds import MAIL_ADDRESS, ValueOrigin
 from sora.config.letsencrypt import DIRECTORY
-from sora.core import account_name
-from sora.core.address import normalize_domain_name
+from sora.core.accounts import account_name
+from sora.core.addressing.address import normalize_domain_name
 from sora.core.errors import AddressInvalid
 
 ALIASES: Final = ("postmaster", "abuse", "root")

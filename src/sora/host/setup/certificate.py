@@ -11,7 +11,7 @@ import attrs
 from cryptography import x509
 
 from sora.core.errors import ConfigurationInvalid
-from sora.core.file_status import is_present
+from sora.core.system.file_status import is_present
 from sora.host.setup import host
 from sora.host.setup.configuration import CERTIFICATE_FILE, KEY_FILE, TLS_FOLDER
 from sora.host.setup.files import TextFile, keep_copy

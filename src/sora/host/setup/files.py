@@ -11,7 +11,7 @@ from typing import Final
 
 import attrs
 
-from sora.core.file_status import is_folder, is_present
+from sora.core.system.file_status import is_folder, is_present
 from sora.storage.disk.root_access import FileOwner, read_file_safely, write_file_safely
 
 _FILE_MAX: Final = 16_777_216

@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from sora.core.file_status import is_present
+from sora.core.system.file_status import is_present
 from sora.host.setup import host, spam_filter
 from sora.host.setup.files import TextFile
 from sora.storage.disk.root_access import write_file_safely

@@ -16,7 +16,7 @@ from typing import Any, Final
 import attrs
 
 from sora.core.errors import SoraError
-from sora.core.tls_context import make_client_context
+from sora.core.network.tls_context import make_client_context
 from sora.host.setup import host
 
 LOCAL_ADDRESS: Final = "127.0.0.1"

@@ -9,7 +9,7 @@ import stat
 from pathlib import Path
 from typing import Final
 
-from sora.core.file_status import is_present
+from sora.core.system.file_status import is_present
 from sora.host.setup import host
 from sora.host.setup.answers import MailSite
 from sora.host.setup.files import TextFile

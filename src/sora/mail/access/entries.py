@@ -6,9 +6,9 @@ from typing import Any, Final
 
 import attrs
 
-from sora.core.access_kinds import AccessDirection, AccessKind, SecuringEffect
-from sora.core.address import format_names
-from sora.core.rights import ShareLevel
+from sora.core.accounts.access_kinds import AccessDirection, AccessKind, SecuringEffect
+from sora.core.addressing.address import format_names
+from sora.core.mailbox.rights import ShareLevel
 from sora.storage.interfaces.authors import CredentialAuthor
 
 MEMBER: Final = "member"

@@ -12,11 +12,11 @@ from urllib.parse import urlsplit
 
 import attrs
 
-from sora.core.access_kinds import AccessKind, SecuringEffect
+from sora.core.accounts.access_kinds import AccessKind, SecuringEffect
+from sora.core.accounts.password_marker import is_marker
 from sora.core.ids import AccountId
-from sora.core.password_marker import is_marker
-from sora.core.rights import Rights, find_level, format_rights
-from sora.core.sliced_work import Pause, iterate_slices
+from sora.core.mailbox.rights import Rights, find_level, format_rights
+from sora.core.toolkit.sliced_work import Pause, iterate_slices
 from sora.mail.access.entries import MEMBER, AccessEntry, FolderAccess, make_entry
 from sora.mail.filtering.running_scripts import ScriptInspector
 from sora.storage.interfaces.accounts import AccountRow, CredentialKind

@@ -13,7 +13,7 @@ import attrs
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
-from sora.core.address import parse_recipient
+from sora.core.addressing.address import parse_recipient
 from sora.core.errors import AddressInvalid, SoraError
 from sora.mail.delivery.delivery_tracer import TEXT_MAX, describe_failure, read_message_id
 from sora.storage.batched_ledger import BatchedLedger

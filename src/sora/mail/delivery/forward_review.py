@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from sora.core.account_states import AccountKind
-from sora.core.address import parse_recipient
+from sora.core.accounts.account_states import AccountKind
+from sora.core.addressing.address import parse_recipient
 from sora.core.errors import Temporary
 from sora.core.ids import AccountId, PermanentId
 from sora.mail.delivery.forwards import ForwardRules, find_holders, update_addresses

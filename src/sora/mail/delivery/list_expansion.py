@@ -11,8 +11,8 @@ from typing import Final
 
 import attrs
 
-from sora.core.account_states import AccountState
-from sora.core.address import DETAIL_SEPARATOR, parse_recipient
+from sora.core.accounts.account_states import AccountState
+from sora.core.addressing.address import DETAIL_SEPARATOR, parse_recipient
 from sora.core.errors import AccountMoved, AddressPassesOn, SoraError, Temporary
 from sora.core.ids import AccountId, PermanentId
 from sora.mail.delivery.forwards import TARGETS_AT_ONCE, ForwardRules, find_holders, locate_holder

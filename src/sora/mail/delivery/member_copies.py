@@ -10,7 +10,7 @@ from hashlib import sha256
 import attrs
 from twisted.logger import Logger
 
-from sora.core.address import parse_recipient
+from sora.core.addressing.address import parse_recipient
 from sora.core.errors import AccountMoved, ListWithoutMembers, Rejected
 from sora.mail.delivery.deliver import Deliverer
 from sora.mail.delivery.forwards import locate_holder

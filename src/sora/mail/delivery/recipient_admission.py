@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
-from sora.core.address import parse_recipient
+from sora.core.addressing.address import parse_recipient
 from sora.core.errors import AddressInvalid, ListWithoutMembers, NoSuchAccount, OverQuota, OverQuotaForGood, Temporary
 from sora.core.ids import PermanentId
 from sora.mail.delivery.recipient_lookup import REFUSED_LEAVER_TEXT

@@ -6,7 +6,7 @@ from typing import Final
 from twisted.internet.defer import CancelledError
 from twisted.logger import Logger
 
-from sora.core import address as addresses
+from sora.core.addressing import address as addresses
 from sora.core.errors import (
     AccountMoved,
     AddressInvalid,

@@ -2,7 +2,7 @@
 
 from datetime import UTC, datetime
 
-from sora.core.address import parse_recipient
+from sora.core.addressing.address import parse_recipient
 from sora.core.errors import AddressInvalid
 from sora.mail.delivery.recipient_lookup import resolve_recipients
 from sora.mail.delivery.trace_header import ReceivedFieldWriter, split_trace_header, write_trace_header

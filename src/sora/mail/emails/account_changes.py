@@ -11,10 +11,10 @@ from typing import Final
 
 import attrs
 
-from sora.core.flags import DELETED
 from sora.core.ids import MailboxId, ModSeq
+from sora.core.mailbox.flags import DELETED
 from sora.core.mailbox.version import ID_MAX, KnownRange, MailboxPosition, Positions
-from sora.core.sliced_work import SLICE_SIZE, Pause
+from sora.core.toolkit.sliced_work import SLICE_SIZE, Pause
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.email_columns import MISSING_ID
 from sora.mail.emails.mailbox_view import EmailCopy, MailboxView

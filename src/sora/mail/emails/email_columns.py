@@ -9,9 +9,9 @@ from typing import Final
 import attrs
 
 from sora.core.ids import ID_RANGE_BITS, find_newest_ids
+from sora.core.mailbox.uidset import find_runs
 from sora.core.mailbox.version import find_position, remove_runs
-from sora.core.sliced_work import SLICE_SIZE, Pause, iterate_slices, sort_in_slices
-from sora.core.uidset import find_runs
+from sora.core.toolkit.sliced_work import SLICE_SIZE, Pause, iterate_slices, sort_in_slices
 
 MISSING_ID: Final = 0
 """The email id and thread id of a message that was gone before it could be read. No Email or thread has it."""

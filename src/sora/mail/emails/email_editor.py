@@ -21,7 +21,7 @@ import attrs
 
 from sora.core.errors import NoSuchMailbox, NotPermitted, SoraError
 from sora.core.ids import MailboxId
-from sora.core.sliced_work import Pause
+from sora.core.toolkit.sliced_work import Pause
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.email_plan import EmailChange, MessageAction, MessageOperation, StatementKey, plan_operations
 from sora.mail.emails.email_transaction import EmailTransaction, EmailWritingServices, OutdatedEmails

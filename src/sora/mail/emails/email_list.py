@@ -8,7 +8,7 @@ from typing import Final, overload
 
 import attrs
 
-from sora.core.sliced_work import Pause
+from sora.core.toolkit.sliced_work import Pause
 from sora.mail.emails.fingerprints import make_fingerprint
 
 CHUNK_SIZE: Final = 2_048

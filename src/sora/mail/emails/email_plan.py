@@ -6,9 +6,9 @@ from typing import Final, NamedTuple
 
 import attrs
 
-from sora.core.flags import ANSWERED, DRAFT, FLAGGED, SEEN, FlagChangeMode, spell_as_registered
 from sora.core.ids import MailboxId
-from sora.core.rights import Rights, get_settable_flags
+from sora.core.mailbox.flags import ANSWERED, DRAFT, FLAGGED, SEEN, FlagChangeMode, spell_as_registered
+from sora.core.mailbox.rights import Rights, get_settable_flags
 from sora.mail.emails.mailbox_view import EmailCopy
 from sora.storage.interfaces.model import FlagChange
 

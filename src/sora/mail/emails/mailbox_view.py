@@ -8,9 +8,9 @@ from typing import Final, NamedTuple
 
 import attrs
 
-from sora.core.flags import DELETED, DRAFT, SEEN
+from sora.core.mailbox.flags import DELETED, DRAFT, SEEN
 from sora.core.mailbox.version import HIDDEN_UIDS_MAX, MailboxPosition, MailboxVersion
-from sora.core.sliced_work import SLICE_SIZE, Pause, iterate_slices
+from sora.core.toolkit.sliced_work import SLICE_SIZE, Pause, iterate_slices
 from sora.mail.emails.email_columns import MISSING_ID, EmailColumns
 from sora.mail.emails.view_changes import (
     LOGGED_MAX,

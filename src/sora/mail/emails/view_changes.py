@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 import attrs
 
 from sora.core.mailbox.version import MailboxVersion, find_position
-from sora.core.sliced_work import Pause
+from sora.core.toolkit.sliced_work import Pause
 from sora.mail.emails.email_columns import MISSING_ID, EmailColumns
 
 LOGGED_MAX: Final = 16_000

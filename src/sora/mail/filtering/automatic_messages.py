@@ -13,10 +13,10 @@ from typing import Final
 
 import attrs
 
-from sora.core import address as addresses
+from sora.core.addressing import address as addresses
 from sora.core.errors import AddressInvalid
 from sora.core.limits import ENVELOPE_FIELD_MAX, HEADER_SCAN_MAX
-from sora.core.value import value
+from sora.core.toolkit.value import value
 from sora.mail.filtering.report_texts import REPORT_TEXTS, find_author_language
 from sora.mail.filtering.script_facts import is_marked_as_spam
 from sora.mime import compose, references

@@ -6,10 +6,10 @@ from collections.abc import Collection
 from functools import cache
 from typing import Final
 
-from sora.core.address import CATCH_ALL, parse_recipient
+from sora.core.addressing.address import CATCH_ALL, parse_recipient
+from sora.core.addressing.senders import is_inside
 from sora.core.ids import AccountId
-from sora.core.senders import is_inside
-from sora.core.value import value
+from sora.core.toolkit.value import value
 from sora.mail.filtering.automatic_messages import normalize_address
 from sora.mail.filtering.script_facts import make_remembered_key
 from sora.mail.passed_on import SUPPLIED_MARK

@@ -19,7 +19,7 @@ from typing import Final
 
 from sora.core.errors import NoSuchMailbox
 from sora.core.ids import AccountId
-from sora.core.rights import Rights
+from sora.core.mailbox.rights import Rights
 from sora.mail.mailbox.sharing import MailboxSharing
 from sora.storage.interfaces.scripts import FilterTarget, ScriptStore
 

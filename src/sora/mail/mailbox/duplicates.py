@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 from blake3 import blake3
 
-from sora.core import flags
 from sora.core.ids import MailboxId
+from sora.core.mailbox import flags
 from sora.storage.interfaces.model import FetchWant, FlagChange, PackedMessages
 
 if TYPE_CHECKING:

@@ -9,12 +9,12 @@ from collections.abc import Callable, Sequence
 from twisted.logger import Logger
 
 from sora.aio import start
-from sora.core import flags
 from sora.core.errors import SoraError
-from sora.core.events import EventScriptChanged, FeedEvent, FeedLost, FeedUrgency
-from sora.core.flags import FlagChangeMode
 from sora.core.ids import MailboxId
+from sora.core.mailbox import flags
+from sora.core.mailbox.flags import FlagChangeMode
 from sora.core.mailbox.version import MailboxVersion, find_positions
+from sora.core.processes.events import EventScriptChanged, FeedEvent, FeedLost, FeedUrgency
 from sora.storage.interfaces.mail_store import ChangeFeed
 from sora.storage.interfaces.mailbox_events import EventCause, EventMessages, MailboxEventStore
 from sora.storage.interfaces.model import FlagChange, InsertedMessage, StoredFlags, TransferResult

@@ -5,8 +5,8 @@ from difflib import get_close_matches
 from typing import Final, Protocol
 
 from sora.core.errors import Impossible
+from sora.core.language.text import fold_letters
 from sora.core.mailbox.names import INBOX, SEPARATOR
-from sora.core.text import fold_letters
 from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name
 
 _TRASH_NAMES: Final = frozenset(

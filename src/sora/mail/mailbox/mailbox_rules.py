@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from sora.core.control_characters import has_control_characters
 from sora.core.errors import (
     LimitReached,
     MailboxExists,
@@ -15,11 +14,12 @@ from sora.core.errors import (
     NoSuchMailbox,
     SpecialUseTaken,
 )
+from sora.core.formats.control_characters import has_control_characters
 from sora.core.ids import AccountId
+from sora.core.language.text import normalize_text
 from sora.core.limits import MAILBOX_DEPTH_MAX, MAILBOX_NAME_MAX
 from sora.core.mailbox import names
 from sora.core.mailbox.names import INBOX, SEPARATOR
-from sora.core.text import normalize_text
 from sora.storage.interfaces.model import MailboxRow, NewMailbox
 
 if TYPE_CHECKING:

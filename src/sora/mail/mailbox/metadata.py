@@ -11,7 +11,7 @@ from typing import Final
 from sora.core import limits
 from sora.core.errors import NoSuchMailbox, NotPermitted, SoraError, SpecialUseTaken
 from sora.core.ids import AccountId, MailboxId
-from sora.core.rights import Rights
+from sora.core.mailbox.rights import Rights
 from sora.mail.mailbox.event_recorder import MailboxEventRecorder
 from sora.mail.mailbox.mailbox_rules import SPECIAL_USES
 from sora.mail.mailbox.sharing import DENIED_TEXT, MISSING_TEXT, MailboxAccess, MailboxSharing

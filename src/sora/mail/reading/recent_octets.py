@@ -4,7 +4,7 @@ from typing import Final
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from sora.core.bounded_cache import BoundedCache
+from sora.core.toolkit.bounded_cache import BoundedCache
 from sora.storage.transfers.budget import is_memory_short
 
 WHOLE_BODY: Final = -1

@@ -6,9 +6,9 @@ from typing import Final
 
 import attrs
 
-from sora.core import criteria as keys
-from sora.core.text import UNSEEN_LINE
-from sora.core.text_languages import ALL_LANGUAGES
+from sora.core.language.text import UNSEEN_LINE
+from sora.core.language.text_languages import ALL_LANGUAGES
+from sora.core.search import criteria as keys
 from sora.mime.parse import cut_header
 from sora.mime.whole_text import decode_whole_text, list_fields_without_charset
 from sora.storage.text_matching import TextStep, detect_row_languages, find_field_name, make_text_test

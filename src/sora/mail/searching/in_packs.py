@@ -16,12 +16,12 @@ import attrs
 
 from sora import aio
 from sora.core import limits
-from sora.core.bounded_cache import ENTRY_OCTETS, BoundedCache
-from sora.core.criteria import TextCriterion
 from sora.core.errors import Corrupt, LimitReached, ObjectStoreUnavailable
 from sora.core.ids import MailboxId
-from sora.core.word_patterns import make_patterns, match_substring
-from sora.core.words import list_plain_words
+from sora.core.language.word_patterns import make_patterns, match_substring
+from sora.core.language.words import list_plain_words
+from sora.core.search.criteria import TextCriterion
+from sora.core.toolkit.bounded_cache import ENTRY_OCTETS, BoundedCache
 from sora.mail.reading.part_reader import BackgroundRunner
 from sora.mail.searching.shared_search_cache import MailboxEdition
 from sora.mail.searching.word_indexing import WordIndexer, open_pack_index

@@ -9,11 +9,12 @@ from collections.abc import Sequence
 from itertools import compress
 from typing import Final
 
-from sora.core import criteria as keys
-from sora.core import limits, signatures
-from sora.core.bounded_cache import BoundedCache
+from sora.core import limits
 from sora.core.ids import MailboxId
-from sora.core.value import value
+from sora.core.search import criteria as keys
+from sora.core.search import signatures
+from sora.core.toolkit.bounded_cache import BoundedCache
+from sora.core.toolkit.value import value
 from sora.storage.interfaces.text_index import SegmentRows, TextIndexStore
 
 _SEARCHED_MAX: Final = 10_000

@@ -16,15 +16,15 @@ from typing import Any, Final
 import attrs
 from twisted.internet.defer import Deferred
 
-from sora.core.bounded_cache import ENTRY_OCTETS, BoundedCache
 from sora.core.errors import LimitReached
 from sora.core.ids import MailboxId
 from sora.core.limits import IMAP_THREAD_MESSAGES_MAX
 from sora.core.mailbox import threads
 from sora.core.mailbox.threads import ThreadAlgorithm, ThreadColumns, ThreadForest
 from sora.core.mailbox.version import find_numbers
-from sora.core.ordering import Order, SortKey
-from sora.core.value import value
+from sora.core.search.ordering import Order, SortKey
+from sora.core.toolkit.bounded_cache import ENTRY_OCTETS, BoundedCache
+from sora.core.toolkit.value import value
 from sora.mail.reading.part_reader import BackgroundRunner, run_at_once
 from sora.mail.searching.columns import SearchColumnCache, read_in_pairs
 from sora.mail.searching.shared_search_cache import SHARED_FROM, MailboxEdition, SharedSearchCache

@@ -13,7 +13,11 @@ from typing import Final, cast
 import attrs
 
 from sora.aio import gather
-from sora.core.criteria import (
+from sora.core.errors import NoSuchMailbox
+from sora.core.ids import AccountId, MailboxId, Uid
+from sora.core.mailbox.uidset import UidSet
+from sora.core.mailbox.view import AnnouncedMessages, SessionView
+from sora.core.search.criteria import (
     AndOperator,
     HeaderCriterion,
     NotOperator,
@@ -29,11 +33,7 @@ from sora.core.criteria import (
     make_exact,
     replace_ages,
 )
-from sora.core.errors import NoSuchMailbox
-from sora.core.ids import AccountId, MailboxId, Uid
-from sora.core.mailbox.view import AnnouncedMessages, SessionView
-from sora.core.uidset import UidSet
-from sora.core.value import value
+from sora.core.toolkit.value import value
 from sora.mail.reading.part_reader import BackgroundRunner, run_at_once
 from sora.mail.searching import in_view
 from sora.mail.searching.answers import SearchAnswerCache, SearchQuestion, is_lasting

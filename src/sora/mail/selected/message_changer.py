@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from twisted.logger import Logger
 
 from sora.core.errors import CommitUnknown, SoraError
-from sora.core.flags import DELETED
 from sora.core.ids import MailboxId, ModSeq
+from sora.core.mailbox.flags import DELETED
 from sora.core.mailbox.version import MailboxVersion
 from sora.mail.mailbox.event_recorder import MailboxEventRecorder
 from sora.mail.selected.mailbox_state_cache import OpenMailbox

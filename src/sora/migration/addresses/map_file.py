@@ -6,12 +6,12 @@ from typing import Final
 
 import attrs
 
-from sora.auth.account_cells import read_switch
-from sora.auth.passwd_file import hide_hashes
-from sora.core.account_name import normalize_domain, parse_new_address
-from sora.core.address import CATCH_ALL
+from sora.administration.account_files.account_cells import read_switch
+from sora.administration.account_files.passwd_file import hide_hashes
+from sora.core.accounts.account_name import normalize_domain, parse_new_address
+from sora.core.addressing.address import CATCH_ALL
 from sora.core.errors import AddressInvalid
-from sora.core.table_file import BLANKS, TableRow, decode_table, find_columns, find_headings, read_table_rows
+from sora.core.formats.table_file import BLANKS, TableRow, decode_table, find_columns, find_headings, read_table_rows
 from sora.mail.delivery.forwards import parse_target
 
 _HEADINGS: Final = {

@@ -14,8 +14,8 @@ from typing import Final
 
 import attrs
 
-from sora.core.account_states import AccountState, describe_suspended_forward
-from sora.core.address import CATCH_ALL, format_names, parse_recipient
+from sora.core.accounts.account_states import AccountState, describe_suspended_forward
+from sora.core.addressing.address import CATCH_ALL, format_names, parse_recipient
 from sora.core.errors import Impossible
 from sora.mail.delivery.forwards import ForwardRules
 from sora.migration.addresses.map_file import AddressMap, MapEntry

@@ -9,7 +9,7 @@ import attrs
 
 from sora.core.errors import AddressInherited, NoSuchAccount
 from sora.core.ids import AccountId
-from sora.core.rights import Rights, parse_rights
+from sora.core.mailbox.rights import Rights, parse_rights
 from sora.migration.bulk_run import BulkRun
 from sora.migration.dovecot.survey import DovecotSurvey
 from sora.migration.maildir.move_record import find_move_record

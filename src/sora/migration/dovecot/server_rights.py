@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import Final
 
-from sora.core.rights import ALL_RIGHTS, NO_RIGHTS, Rights, format_rights
+from sora.core.mailbox.rights import ALL_RIGHTS, NO_RIGHTS, Rights, format_rights
 from sora.migration.bulk_run import BulkRun
 from sora.migration.dovecot.doveadm import DoveadmLacksCommand, DoveadmLacksMailbox
 from sora.migration.dovecot.survey import DovecotSurvey

@@ -23,7 +23,7 @@ from itertools import filterfalse
 from pathlib import Path
 from typing import Final
 
-from sora.core.file_status import is_present
+from sora.core.system.file_status import is_present
 from sora.migration.maildir import uidlist
 from sora.migration.maildir.folders import MESSAGE_FOLDERS
 from sora.migration.maildir.state_database import FILE_NAME

@@ -13,7 +13,7 @@ from typing import Final
 
 import attrs
 
-from sora.core.flags import DRAFT, FLAGGED, SEEN
+from sora.core.mailbox.flags import DRAFT, FLAGGED, SEEN
 from sora.core.mailbox.names import INBOX
 
 ARCHIVE: Final = "\\Archive"

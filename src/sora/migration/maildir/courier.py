@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
-from sora.core.flags import is_keyword
+from sora.core.mailbox.flags import is_keyword
 from sora.migration.maildir.file_names import strip_flags
 from sora.migration.safe_files import PathMissing, open_folder, read_control_file, split_lines
 

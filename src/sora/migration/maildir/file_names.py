@@ -6,7 +6,7 @@ Lower-case letters among the flags stand for keywords, as in Dovecot.
 import re
 from typing import Final
 
-from sora.core.flags import ANSWERED, DELETED, DRAFT, FLAGGED, SEEN
+from sora.core.mailbox.flags import ANSWERED, DELETED, DRAFT, FLAGGED, SEEN
 
 INFO_START: Final = ":2,"
 _FLAGS: Final = {"D": DRAFT, "F": FLAGGED, "R": ANSWERED, "S": SEEN, "T": DELETED}

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from functools import cache, partial
 
-from sora.core.flags import FlagChangeMode
+from sora.core.mailbox.flags import FlagChangeMode
 from sora.migration.maildir import file_names
 from sora.migration.maildir.reading import MaildirFileList
 from sora.migration.maildir.state_database import ImportedMessage

@@ -12,8 +12,8 @@ from collections.abc import Mapping
 from enum import Enum
 from typing import Final
 
-from sora.core.control_characters import replace_control_characters
 from sora.core.errors import MailboxNameInvalid
+from sora.core.formats.control_characters import replace_control_characters
 from sora.protocols.imap import mailbox_name
 
 _ESCAPED: Final = re.compile(r"\\([0-9a-fA-F]{2})")

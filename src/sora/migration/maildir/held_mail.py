@@ -7,9 +7,9 @@ from typing import Final
 
 import attrs
 
-from sora.core import flags
 from sora.core.errors import Impossible
 from sora.core.ids import UID_MAX, AccountId, MailboxId, Uid
+from sora.core.mailbox import flags
 from sora.core.mailbox.names import SEPARATOR
 from sora.mail.mailbox.sharing import UNCOUNTED_ROW, name_mailboxes
 from sora.mail.storing.importing import MailboxExporter

@@ -5,7 +5,7 @@ from typing import Final
 
 import attrs
 
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.quota import QuotaLimits
 from sora.mail.account_report import AccountReport
 from sora.migration.maildir.import_rights import MERGE_TEXT
 from sora.migration.settings_merge import ImportedSetting, SettingsMerge

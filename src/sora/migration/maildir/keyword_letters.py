@@ -7,7 +7,7 @@ a file of its own. There, a line is a message's file name without sizes and flag
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from sora.core.flags import is_keyword
+from sora.core.mailbox.flags import is_keyword
 from sora.migration.maildir.file_names import KEYWORD_LETTERS
 from sora.migration.safe_files import split_lines
 

@@ -7,8 +7,8 @@ from typing import Final
 
 import attrs
 
-from sora.core.file_status import is_folder, is_link, is_present
 from sora.core.limits import SIEVE_SCRIPT_MAX
+from sora.core.system.file_status import is_folder, is_link, is_present
 from sora.migration.safe_files import PathUnreadable, open_folder, read_file
 
 SCRIPT_ENDING: Final = ".sieve"

@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 
 import attrs
 
-from sora.core.control_characters import replace_control_characters
 from sora.core.errors import MailboxNameInvalid
+from sora.core.formats.control_characters import replace_control_characters
 from sora.core.mailbox.names import INBOX
 from sora.mail.mailbox.mailbox_rules import SPECIAL_USES
 from sora.migration.pull.remote_answers import RemoteMailbox

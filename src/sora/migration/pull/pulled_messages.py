@@ -12,8 +12,8 @@ from typing import Final
 
 import attrs
 
-from sora.core import flags
 from sora.core.ids import MailboxId
+from sora.core.mailbox import flags
 
 NO_MAILBOX: Final = MailboxId(0)
 GONE_MARK: Final = -1

@@ -3,10 +3,10 @@
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
-from sora.core import flags
 from sora.core.errors import NoSuchMailbox
-from sora.core.flags import FlagChangeMode
 from sora.core.ids import MailboxId
+from sora.core.mailbox import flags
+from sora.core.mailbox.flags import FlagChangeMode
 from sora.mail.storing.importing import IMPORT_ACTOR
 from sora.migration.pull.pull_progress import PullProgress, PullProgressStore
 from sora.migration.pull.pulled_messages import format_settable_flags

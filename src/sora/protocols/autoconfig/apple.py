@@ -13,8 +13,8 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, pkcs7
 
-from sora.core.address import MailAddress
-from sora.core.mail_service import IMAP, POP3, SUBMISSION
+from sora.core.addressing.address import MailAddress
+from sora.core.network.mail_service import IMAP, POP3, SUBMISSION
 from sora.protocols.autoconfig.offer import AutoconfigOffer
 
 

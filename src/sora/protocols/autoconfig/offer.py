@@ -2,7 +2,7 @@
 
 import attrs
 
-from sora.core.mail_service import MailService
+from sora.core.network.mail_service import MailService
 
 
 @attrs.frozen(kw_only=True)

@@ -7,7 +7,7 @@ from xml.parsers import expat
 
 import attrs
 
-from sora.core.mail_service import IMAP, POP3, SUBMISSION, MailService
+from sora.core.network.mail_service import IMAP, POP3, SUBMISSION, MailService
 from sora.protocols.autoconfig.offer import AutoconfigOffer
 
 _SCHEMAS: Final = "http://schemas.microsoft.com/exchange/autodiscover/"

@@ -3,7 +3,7 @@
 from html import escape
 from typing import Final
 
-from sora.core.mail_service import IMAP, POP3, SUBMISSION
+from sora.core.network.mail_service import IMAP, POP3, SUBMISSION
 from sora.protocols.autoconfig.offer import AutoconfigOffer
 
 CONTENT_SECURITY_POLICY: Final = (

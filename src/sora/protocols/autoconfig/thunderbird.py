@@ -7,7 +7,7 @@ from typing import Final
 from urllib.parse import urlsplit
 from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
-from sora.core.mail_service import IMAP, JMAP, POP3, SUBMISSION, MailService
+from sora.core.network.mail_service import IMAP, JMAP, POP3, SUBMISSION, MailService
 from sora.protocols.autoconfig.offer import AutoconfigOffer, OAuthClient
 
 SHORT_NAME_MAX: Final = 20

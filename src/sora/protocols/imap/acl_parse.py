@@ -8,8 +8,8 @@ from typing import Final, Self
 
 import attrs
 
-from sora.core import rights
-from sora.core.rights import Rights, RightsEdit
+from sora.core.mailbox import rights
+from sora.core.mailbox.rights import Rights, RightsEdit
 from sora.protocols.imap import responses
 from sora.protocols.imap.commands import MailboxCommand
 from sora.protocols.imap.tokens import ArgumentCursor, ImapSyntaxError

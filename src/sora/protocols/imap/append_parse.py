@@ -14,8 +14,8 @@ from sora.core.errors import LimitReached, SoraError
 from sora.core.ids import UID_MAX
 from sora.core.limits import IMAP_LITERAL_COUNT_MAX
 from sora.core.mailbox import names
-from sora.core.uidset import STAR
-from sora.core.value import value
+from sora.core.mailbox.uidset import STAR
+from sora.core.toolkit.value import value
 from sora.mime.section import BodySectionSpec
 from sora.protocols.imap import fetch_parse, mailbox_name
 from sora.protocols.imap.fetch_parse import PartialRange

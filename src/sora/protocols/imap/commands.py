@@ -11,10 +11,10 @@ import attrs
 
 from sora.core import limits
 from sora.core.errors import LimitReached
-from sora.core.flags import FlagChangeMode
+from sora.core.mailbox.flags import FlagChangeMode
 from sora.core.mailbox.names import SEPARATOR
-from sora.core.uidset import UidSet
-from sora.core.value import value
+from sora.core.mailbox.uidset import UidSet
+from sora.core.toolkit.value import value
 from sora.protocols.imap.tokens import MODSEQ_MAX, ArgumentCursor, ImapSyntaxError
 
 JMAP_ACCESS: Final = b"JMAPACCESS"

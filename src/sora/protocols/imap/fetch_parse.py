@@ -13,9 +13,9 @@ import attrs
 
 from sora.core import limits
 from sora.core.errors import LimitReached
-from sora.core.fast_enum import FastEnum
-from sora.core.uidset import UidSet
-from sora.core.value import value
+from sora.core.mailbox.uidset import UidSet
+from sora.core.toolkit.fast_enum import FastEnum
+from sora.core.toolkit.value import value
 from sora.mime.section import BodySectionSpec, SectionKind
 from sora.protocols.imap import responses
 from sora.protocols.imap.tokens import MODSEQ_MAX, ArgumentCursor, ImapSyntaxError

@@ -12,9 +12,9 @@ import attrs
 
 from sora.core import limits
 from sora.core.errors import LimitReached
-from sora.core.fast_enum import FastEnum
 from sora.core.mailbox.names import INBOX, SEPARATOR
-from sora.core.value import value
+from sora.core.toolkit.fast_enum import FastEnum
+from sora.core.toolkit.value import value
 from sora.protocols.imap.metadata_parse import parse_entries
 from sora.protocols.imap.tokens import ArgumentCursor, ImapSyntaxError
 

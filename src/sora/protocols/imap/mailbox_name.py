@@ -7,9 +7,9 @@ names are in Unicode NFC; `mailbox.names` has the other rules for canonical name
 import re
 from binascii import Error, a2b_base64, b2a_base64
 
-from sora.core.control_characters import has_control_characters
 from sora.core.errors import MailboxNameInvalid
-from sora.core.text import normalize_text
+from sora.core.formats.control_characters import has_control_characters
+from sora.core.language.text import normalize_text
 
 _SHIFTED = re.compile(r"&([^-]*)(-?)")
 _BASE64 = re.compile(r"[A-Za-z0-9+,]+\Z")

@@ -5,7 +5,7 @@ from typing import Final, Self
 
 import attrs
 
-from sora.core.quota import QuotaLimits, QuotaUsage
+from sora.core.mailbox.quota import QuotaLimits, QuotaUsage
 from sora.protocols.imap import responses
 from sora.protocols.imap.commands import MailboxCommand
 from sora.protocols.imap.tokens import MODSEQ_MAX, ArgumentCursor, ImapSyntaxError

@@ -10,12 +10,12 @@ from typing import Final, Self
 import attrs
 
 from sora.core import limits
-from sora.core.criteria import AndOperator, NotOperator, SearchCriteria
 from sora.core.errors import LimitReached, SoraError
 from sora.core.mailbox.threads import ThreadAlgorithm, ThreadForest
-from sora.core.ordering import Order, SortKey
-from sora.core.uidset import format_uid_set
-from sora.core.value import value
+from sora.core.mailbox.uidset import format_uid_set
+from sora.core.search.criteria import AndOperator, NotOperator, SearchCriteria
+from sora.core.search.ordering import Order, SortKey
+from sora.core.toolkit.value import value
 from sora.protocols.imap import search_keys
 from sora.protocols.imap.fetch_parse import FetchItem, MessageNumberRange, parse_item_list, parse_partial_range
 from sora.protocols.imap.responses import encode_mailbox, encode_string

@@ -7,8 +7,8 @@ from typing import Final, Self
 
 import attrs
 
-from sora.core.uidset import STAR, UidSet, find_runs
-from sora.core.value import value
+from sora.core.mailbox.uidset import STAR, UidSet, find_runs
+from sora.core.toolkit.value import value
 from sora.protocols.imap.tokens import MODSEQ_MAX, ArgumentCursor, ImapSyntaxError
 
 Ranges = Sequence[tuple[int, int]]

@@ -3,7 +3,7 @@
 from functools import cache
 from typing import Final
 
-from sora.core.fast_enum import FastEnum
+from sora.core.toolkit.fast_enum import FastEnum
 
 
 class ImapState(FastEnum):

@@ -6,8 +6,8 @@ from typing import Any, Final
 
 import attrs
 
+from sora.core.language.text import fold_letters
 from sora.core.limits import CONTACT_SEARCH_WORDS_MAX, CONTACT_SIZE_MAX
-from sora.core.text import fold_letters
 from sora.protocols.jmap.arguments import read_id, read_moment, read_string
 from sora.protocols.jmap.search_terms import split_terms
 

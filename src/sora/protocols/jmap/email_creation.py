@@ -15,7 +15,7 @@ from urllib.parse import quote, unquote
 
 import attrs
 
-from sora.core.address import normalize_domain_name
+from sora.core.addressing.address import normalize_domain_name
 from sora.core.errors import AddressInvalid
 from sora.core.limits import ADDRESS_LIST_MAX, ADDRESSES_MAX, MIME_DEPTH_MAX, MIME_PARTS_MAX
 from sora.mime import compose

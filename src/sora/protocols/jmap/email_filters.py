@@ -6,9 +6,9 @@ from typing import Any, Final
 
 import attrs
 
-from sora.core.criteria import HeaderCriterion, SearchCriteria, SearchField
+from sora.core.language.text import fold_text, squeeze_spaces
 from sora.core.limits import JMAP_FILTER_TERMS_MAX, JMAP_OBJECTS_MAX
-from sora.core.text import fold_text, squeeze_spaces
+from sora.core.search.criteria import HeaderCriterion, SearchCriteria, SearchField
 from sora.protocols.jmap.arguments import read_boolean, read_id, read_moment, read_string, read_strings, read_unsigned
 from sora.protocols.jmap.errors import MethodError
 from sora.protocols.jmap.filters import Combination, FilterOperator, FilterProgram, parse_filter

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Final
 
-from sora.core.word_patterns import SearchTerm
+from sora.core.language.word_patterns import SearchTerm
 from sora.mime.parse import parse_message
 from sora.mime.shown_message import find_file_name, get_media_type
 from sora.protocols.jmap.snippets import PREVIEW_SIZE_MAX, mark_preview, shorten_text

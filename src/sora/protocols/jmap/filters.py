@@ -7,9 +7,9 @@ from typing import Any, Final
 
 import attrs
 
+from sora.core.language.text import fold_text, make_sort_text
 from sora.core.limits import JMAP_FILTER_CONDITIONS_MAX, JMAP_FILTER_DEPTH_MAX, JMAP_FILTER_SIZE_MAX, JMAP_SORT_KEYS_MAX
-from sora.core.ordering import make_collation_key
-from sora.core.text import fold_text, make_sort_text
+from sora.core.search.ordering import make_collation_key
 from sora.protocols.jmap.errors import MethodError, invalid_arguments
 
 _DIGITS: Final = re.compile(r"[0-9]*+")

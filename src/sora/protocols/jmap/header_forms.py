@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import attrs
 
-from sora.core.text import normalize_text
+from sora.core.language.text import normalize_text
 from sora.mime import dates, decode, headers, references
 from sora.mime.addresses import parse_addresses
 

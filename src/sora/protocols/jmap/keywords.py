@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from sora.core import flags
 from sora.core.limits import KEYWORDS_PER_MESSAGE_MAX
+from sora.core.mailbox import flags
 
 SYSTEM_KEYWORDS: Final = {
     "$seen": flags.SEEN,

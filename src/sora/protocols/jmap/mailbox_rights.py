@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from sora.core.rights import NO_RIGHTS, Rights
+from sora.core.mailbox.rights import NO_RIGHTS, Rights
 
 MAY_SHARE: Final = "mayShare"
 """The right to change rights. Only clients that share mailboxes know it."""

@@ -8,7 +8,11 @@ from typing import Final
 
 import attrs
 
-from sora.core.criteria import (
+from sora.core.language.text import fold_for_reader
+from sora.core.language.word_patterns import WordMatch
+from sora.core.language.words import GROUPED_NUMBER, NUMBER_MIN, join_number, list_plain_words
+from sora.core.limits import IMAP_SEARCH_TEXT_MAX
+from sora.core.search.criteria import (
     AndOperator,
     OrOperator,
     SearchCriteria,
@@ -17,10 +21,6 @@ from sora.core.criteria import (
     make_reader_criterion,
     make_word_criterion,
 )
-from sora.core.limits import IMAP_SEARCH_TEXT_MAX
-from sora.core.text import fold_for_reader
-from sora.core.word_patterns import WordMatch
-from sora.core.words import GROUPED_NUMBER, NUMBER_MIN, join_number, list_plain_words
 
 _TERM: Final = re.compile(r""""((?>[^"\\]++|\\.)*+)(?:"|\Z)|'((?>[^'\\]++|\\.)*+)'|(\S++)""", re.S)
 _ESCAPED: Final = re.compile(r"\\(.)", re.S)

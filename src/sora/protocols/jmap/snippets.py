@@ -9,10 +9,10 @@ from typing import Final
 
 import attrs
 
-from sora.core.criteria import HeaderCriterion, SearchField, TextCriterion
-from sora.core.text import UNSPACED, fold_for_reader, fold_letters, remove_unread
-from sora.core.text_languages import SAMPLE_SIZE, detect_languages
-from sora.core.word_patterns import SearchTerm, SoughtWords, find_spans
+from sora.core.language.text import UNSPACED, fold_for_reader, fold_letters, remove_unread
+from sora.core.language.text_languages import SAMPLE_SIZE, detect_languages
+from sora.core.language.word_patterns import SearchTerm, SoughtWords, find_spans
+from sora.core.search.criteria import HeaderCriterion, SearchField, TextCriterion
 from sora.mime.parse import parse_message
 from sora.mime.shown_message import find_file_name
 from sora.mime.text import is_text, read_part_text

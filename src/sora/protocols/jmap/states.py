@@ -16,7 +16,7 @@ from typing import Final
 
 import attrs
 
-from sora.core.compact_numbers import decode_numbers, encode_numbers
+from sora.core.formats.compact_numbers import decode_numbers, encode_numbers
 from sora.core.limits import JMAP_STATE_MAX, JMAP_STATE_RANGES_MAX, MAILBOXES_MAX
 from sora.core.mailbox.version import HIDDEN_UIDS_MAX, ID_MAX, KnownRange, MailboxPosition, Positions
 

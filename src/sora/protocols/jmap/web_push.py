@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from sora.core.encoding import encode_base64url
+from sora.core.formats.encoding import encode_base64url
 
 PAYLOAD_MAX: Final = 3_993
 """Octets of a message; push services need not take more of an encrypted one (RFC 8291 4)."""

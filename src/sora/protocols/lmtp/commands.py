@@ -16,7 +16,7 @@ from typing import Final
 import attrs
 
 from sora.core import errors
-from sora.core.delivery_parameters import RECIPIENT_REPORT_PARAMETERS, SENDER_REPORT_PARAMETERS
+from sora.core.addressing.delivery_parameters import RECIPIENT_REPORT_PARAMETERS, SENDER_REPORT_PARAMETERS
 from sora.protocols.lmtp.framer import ContentFault
 
 _PATH = re.compile(r'[ \t]*<((?>(?:[^"<>]|"(?>[^"\\]|\\.)*+")*))>(?:[ \t]+(.*))?\Z')

@@ -9,7 +9,8 @@ from typing import Protocol
 
 import attrs
 
-from sora.core import address, limits
+from sora.core import limits
+from sora.core.addressing import address
 
 
 class SaslError(Exception):

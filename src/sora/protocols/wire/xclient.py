@@ -13,7 +13,7 @@ from typing import Final
 
 import attrs
 
-from sora.core.origin import UNKNOWN_ORIGIN, ForwardedOrigin
+from sora.core.network.origin import UNKNOWN_ORIGIN, ForwardedOrigin
 
 ATTRIBUTES: Final = ("NAME", "ADDR", "PORT", "PROTO", "HELO", "LOGIN", "SESSION", "CLIENT-TRANSPORT", "TTL")
 """The supported attributes, which LMTP advertises."""

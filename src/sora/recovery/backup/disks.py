@@ -11,7 +11,7 @@ import attrs
 
 from sora import aio
 from sora.core.errors import Temporary
-from sora.core.file_status import is_present
+from sora.core.system.file_status import is_present
 
 if TYPE_CHECKING:
     from sora.aio import Reactor

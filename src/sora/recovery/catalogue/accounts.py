@@ -7,8 +7,8 @@ from typing import Final
 
 import attrs
 
+from sora.core.accounts.password_marker import UNKNOWN_STAMP, make_marker
 from sora.core.errors import AccountExists, Corrupt, MailboxExists, NoSuchAccount, SoraError
-from sora.core.password_marker import UNKNOWN_STAMP, make_marker
 from sora.mail import account_settings
 from sora.mail.account_report import AccountReport
 from sora.mail.account_settings import AccountSettings

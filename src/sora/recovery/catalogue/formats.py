@@ -15,10 +15,10 @@ from uuid import UUID
 import attrs
 from blake3 import blake3
 
-from sora.core import flags
 from sora.core.errors import Corrupt
 from sora.core.ids import NO_PERMANENT_ID, AccountId, PermanentId
-from sora.core.value import value
+from sora.core.mailbox import flags
+from sora.core.toolkit.value import value
 from sora.mail.account_settings import AccountSettings, SavedScript, decode_settings, make_known
 from sora.storage.interfaces.contacts import CardContent
 from sora.storage.packs import find_object_name

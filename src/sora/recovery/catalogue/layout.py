@@ -28,7 +28,7 @@ from typing import Final
 import attrs
 
 from sora.core.ids import AccountId
-from sora.core.value import value
+from sora.core.toolkit.value import value
 from sora.storage.interfaces.objects import ObjectStore, iterate_object_pages
 
 PREFIX: Final = "catalogue/"

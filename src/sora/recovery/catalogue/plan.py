@@ -11,7 +11,7 @@ from uuid import NAMESPACE_URL, uuid5
 
 import attrs
 
-from sora.core.address import find_released_address
+from sora.core.addressing.address import find_released_address
 from sora.core.ids import AccountId, PermanentId
 from sora.recovery.catalogue.formats import (
     CatalogueMailbox,

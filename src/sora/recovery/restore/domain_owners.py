@@ -9,7 +9,7 @@ from typing import Final
 
 import attrs
 
-from sora.core.organisation_states import OrganisationState
+from sora.core.accounts.organisation_states import OrganisationState
 from sora.recovery.errors import BackupFailed
 from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.domains import OrganisationRow

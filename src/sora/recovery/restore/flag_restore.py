@@ -7,8 +7,8 @@ from itertools import batched
 import attrs
 
 from sora.core.errors import SoraError
-from sora.core.flags import DELETED, FlagChangeMode
 from sora.core.ids import MailboxId
+from sora.core.mailbox.flags import DELETED, FlagChangeMode
 from sora.mail.storing.importing import PAGE, MessageFingerprint
 from sora.recovery.restore.mail_restore import AccountRestoreResult, MailboxOutcome
 from sora.recovery.restore.mailbox_pairs import AccountPairing, ScannedMessage, scan_messages

@@ -6,7 +6,7 @@ import attrs
 
 from sora.core.errors import NotPermitted
 from sora.core.ids import MailboxId, PermanentId
-from sora.core.rights import Rights, RightsEdit
+from sora.core.mailbox.rights import Rights, RightsEdit
 from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.grants import ANYONE, GROUP_PREFIX
 from sora.storage.interfaces.mail_store import MailStore

@@ -14,7 +14,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from sora import aio
-from sora.core.address import MailAddress, normalize_domain_name, parse_account_address
+from sora.core.addressing.address import MailAddress, normalize_domain_name, parse_account_address
 from sora.core.errors import AddressInvalid, SoraError
 from sora.protocols.autoconfig import apple, outlook, page, thunderbird
 from sora.protocols.autoconfig.offer import AutoconfigOffer

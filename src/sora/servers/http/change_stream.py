@@ -5,8 +5,8 @@ from typing import Final, Self
 
 from sora import aio
 from sora.auth.login import SignedIn
-from sora.core.events import AccountFeedEvent, FeedEvent
 from sora.core.ids import MailboxId
+from sora.core.processes.events import AccountFeedEvent, FeedEvent
 from sora.self_service.caller import SignedInCaller
 from sora.storage.interfaces.mail_store import ChangeFeed
 

@@ -20,8 +20,8 @@ from sora.auth.second_factors import (
     generate_totp_secret,
 )
 from sora.auth.sessions import ALGORITHM, REQUEST_SESSION, TokenHolder, TokenSessions
-from sora.core.encoding import encode_base64url
 from sora.core.errors import AuthenticationFailed, Impossible, NoSuchCredential
+from sora.core.formats.encoding import encode_base64url
 from sora.core.ids import AccountId
 from sora.rest.problem import RequestProblem
 from sora.servers.http.page_requests import PageCall

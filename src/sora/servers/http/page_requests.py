@@ -7,7 +7,7 @@ from typing import Any, Final, Protocol
 
 import attrs
 
-from sora.core.control_characters import has_control_characters
+from sora.core.formats.control_characters import has_control_characters
 from sora.rest.problem import RequestProblem
 from sora.servers.http.exchange import HttpRequestData
 

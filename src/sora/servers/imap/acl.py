@@ -2,9 +2,9 @@
 
 from typing import Final
 
-from sora.core import address as addresses
+from sora.core.addressing import address as addresses
 from sora.core.errors import AccountElsewhere, AddressInvalid, NoSuchAccount
-from sora.core.rights import ALL_RIGHTS, Rights, RightsEdit
+from sora.core.mailbox.rights import ALL_RIGHTS, Rights, RightsEdit
 from sora.mail.mailbox.sharing import AdministeredMailbox
 from sora.protocols.imap import acl_parse, responses
 from sora.protocols.imap.acl_parse import (

@@ -6,8 +6,8 @@ EXPUNGE is never sent during FETCH, STORE and SEARCH (RFC 3501 7.4.1).
 from collections.abc import Sequence
 from typing import Final
 
+from sora.core.mailbox.uidset import find_runs
 from sora.core.mailbox.view import ExpungePolicy, ViewAnnouncement
-from sora.core.uidset import find_runs
 from sora.protocols.imap import responses
 from sora.protocols.imap.fetch_parse import FetchAttribute
 from sora.servers.imap import selected_rights

@@ -4,8 +4,8 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any, Final
 
-from sora.core.flags import join_flags
-from sora.core.uidset import UidSet
+from sora.core.mailbox.flags import join_flags
+from sora.core.mailbox.uidset import UidSet
 from sora.observe.command_log import format_subject
 from sora.protocols.imap import append_parse, commands
 from sora.protocols.imap.fetch_parse import FetchCommand

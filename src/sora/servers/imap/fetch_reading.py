@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 
 from sora.core.errors import CommitUnknown, StorageFull
-from sora.core.flags import SEEN, FlagChangeMode
+from sora.core.mailbox.flags import SEEN, FlagChangeMode
 from sora.core.mailbox.targets import MessageTargets
 from sora.core.mailbox.version import find_positions
 from sora.core.mailbox.view import OwnStoreChange

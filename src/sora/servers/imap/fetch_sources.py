@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import Final
 
-from sora.core.value import value
+from sora.core.toolkit.value import value
 from sora.mime import section as sections
 from sora.mime.excerpt import BodySpan
 from sora.mime.outline import BodyOutline

@@ -6,7 +6,7 @@ writing "all" may delete or move mail that the client has never seen.
 """
 
 from sora.core.ids import UID_MAX
-from sora.core.uidset import STAR, UidSet
+from sora.core.mailbox.uidset import STAR, UidSet
 from sora.protocols.imap.append_parse import ReplaceCommand
 from sora.protocols.imap.commands import CopyCommand
 from sora.protocols.imap.fetch_parse import FetchCommand

@@ -12,7 +12,9 @@ import attrs
 
 from sora.core import limits
 from sora.core.errors import SoraError
-from sora.core.events import (
+from sora.core.ids import AccountId, MailboxId, ModSeq
+from sora.core.mailbox.view import ExpungePolicy
+from sora.core.processes.events import (
     EVERYONE_FEED_ID,
     AccountChanged,
     FeedEvent,
@@ -22,8 +24,6 @@ from sora.core.events import (
     ManyAccountsChanged,
     get_account_feed_id,
 )
-from sora.core.ids import AccountId, MailboxId, ModSeq
-from sora.core.mailbox.view import ExpungePolicy
 from sora.observe.server_metrics import NOTIFY_FETCH, NOTIFY_LIST, NOTIFY_METADATA, NOTIFY_OVERFLOWS, NOTIFY_STATUS
 from sora.protocols.imap import append_parse, commands, responses
 from sora.protocols.imap.fetch_parse import FetchItem

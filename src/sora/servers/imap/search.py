@@ -10,13 +10,20 @@ from typing import Final
 
 import attrs
 
-from sora.core.criteria import AllMessages, NumberCriterion, SavedFilterCriterion, SearchCriteria, Step, make_step_fuzzy
 from sora.core.errors import LimitReached, NoSuchMailbox, SoraError
 from sora.core.limits import IMAP_SEARCH_KEYS_MAX
 from sora.core.mailbox.names import INBOX, SEPARATOR
+from sora.core.mailbox.uidset import NUMBERS_PER_TURN
 from sora.core.mailbox.view import ExpungePolicy, SessionView
-from sora.core.ordering import SortKey
-from sora.core.uidset import NUMBERS_PER_TURN
+from sora.core.search.criteria import (
+    AllMessages,
+    NumberCriterion,
+    SavedFilterCriterion,
+    SearchCriteria,
+    Step,
+    make_step_fuzzy,
+)
+from sora.core.search.ordering import SortKey
 from sora.mail.selected.mailbox_state_cache import OpenMailbox
 from sora.protocols.imap import search_keys
 from sora.protocols.imap import search_parse as commands

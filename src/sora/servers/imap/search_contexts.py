@@ -10,12 +10,12 @@ from typing import cast
 
 import attrs
 
-from sora.core.criteria import SearchCriteria
 from sora.core.errors import SoraError
 from sora.core.limits import IMAP_CONTEXT_MESSAGES_MAX, IMAP_CONTEXTS_MAX
+from sora.core.mailbox.uidset import UidSet
 from sora.core.mailbox.version import MailboxVersion
-from sora.core.ordering import Order, SortKey
-from sora.core.uidset import UidSet
+from sora.core.search.criteria import SearchCriteria
+from sora.core.search.ordering import Order, SortKey
 from sora.mail.searching.searcher import freeze_numbers
 from sora.protocols.imap import responses
 from sora.protocols.imap import search_parse as commands

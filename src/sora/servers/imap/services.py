@@ -8,7 +8,7 @@ import attrs
 
 from sora.config.guards import ClientFilterSection
 from sora.core import limits
-from sora.core.value import value
+from sora.core.toolkit.value import value
 from sora.mail.mailbox.mailboxes import MailboxUseCases
 from sora.mail.mailbox.metadata import MetadataUseCases
 from sora.mail.mailbox.sharing import MailboxSharing

@@ -4,10 +4,10 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
-from sora.core.account_name import normalize_account_name
+from sora.core.accounts.account_name import normalize_account_name
 from sora.core.errors import AddressInvalid, Temporary
 from sora.core.ids import AccountId
-from sora.core.text import fold_letters
+from sora.core.language.text import fold_letters
 from sora.protocols.jmap.arguments import read_moment, read_string, read_strings, write_moment
 from sora.protocols.jmap.mailbox_rights import show_rights
 from sora.protocols.jmap.object_ids import ObjectKind, parse_id, write_id

@@ -12,7 +12,7 @@ from twisted.internet.defer import Deferred
 
 from sora import aio
 from sora.aio import Reactor
-from sora.core import address as addresses
+from sora.core.addressing import address as addresses
 from sora.core.errors import AccountMoved, AddressInvalid, SoraError
 from sora.core.ids import AccountId
 from sora.core.limits import MOVE_WAIT_MAX

@@ -20,7 +20,7 @@ from typing import Final, Protocol
 
 import attrs
 
-from sora.core.readiness import READY, NodeState, Readiness
+from sora.core.processes.readiness import READY, NodeState, Readiness
 
 FAILURES_MAX: Final = 3
 """Number of failures in a row after which a backend counts as away; a single one may be a restart."""

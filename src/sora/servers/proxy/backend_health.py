@@ -9,8 +9,8 @@ from twisted.logger import Logger
 
 from sora import aio
 from sora.aio import Reactor
-from sora.core.origin import ForwardedOrigin
-from sora.core.readiness import READY
+from sora.core.network.origin import ForwardedOrigin
+from sora.core.processes.readiness import READY
 from sora.servers.proxy.backend import Backend
 from sora.servers.proxy.backend_connection import (
     SILENT_TEXT,

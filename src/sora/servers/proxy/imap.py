@@ -9,8 +9,8 @@ import attrs
 
 from sora import __version__
 from sora.core.errors import SoraError
-from sora.core.origin import ForwardedOrigin
-from sora.core.value import value
+from sora.core.network.origin import ForwardedOrigin
+from sora.core.toolkit.value import value
 from sora.net.client_connection import ClientConnectionFactory
 from sora.net.connection_limits import CloseReason
 from sora.observe import metrics

@@ -12,10 +12,10 @@ from twisted.internet.interfaces import IPushProducer
 from zope.interface import implementer
 
 from sora import aio
-from sora.core import address as addresses
 from sora.core import limits
+from sora.core.addressing import address as addresses
 from sora.core.errors import AddressInvalid, AuthenticationFailed, NoSuchAccount
-from sora.core.origin import ForwardedOrigin
+from sora.core.network.origin import ForwardedOrigin
 from sora.net.client_connection import ClientConnectionFactory
 from sora.net.connection_limits import ConnectionLimits
 from sora.net.lmtp_connection import LmtpConnectionBase

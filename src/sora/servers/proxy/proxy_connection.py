@@ -14,7 +14,7 @@ from sora.auth.login import SignedIn
 from sora.auth.sign_in_reception import SignInRefused, bar_sign_in
 from sora.core import limits
 from sora.core.errors import AuthenticationFailed, Impossible, SignInBarred
-from sora.core.origin import UNKNOWN_ORIGIN, ForwardedOrigin
+from sora.core.network.origin import UNKNOWN_ORIGIN, ForwardedOrigin
 from sora.net.client_connection import SIGNED_OUT_TEXT, ClientConnection
 from sora.net.connection_limits import CloseReason, ConnectionLimits
 from sora.protocols.sasl.exchange import (

@@ -8,7 +8,7 @@ from twisted.internet.interfaces import IAddress
 
 from sora.aio import Reactor
 from sora.core.ids import AccountId
-from sora.core.readiness import HTTP_FIELD
+from sora.core.processes.readiness import HTTP_FIELD
 from sora.observe import metrics
 from sora.self_service.caller import UserServices
 from sora.servers.http.connection_limits import HttpConnectionLimits

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from sora.core.rights import format_rights
+from sora.core.mailbox.rights import format_rights
 from sora.rest.json_values import make_answer
 from sora.rest.operation import OperationList, body, path, query
 from sora.rest.value_kinds import BOOLEAN

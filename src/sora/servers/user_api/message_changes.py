@@ -9,11 +9,12 @@ from typing import Any, Final
 
 import attrs
 
-from sora.core import flags, limits
+from sora.core import limits
 from sora.core.errors import NoSuchMessage, NotPermitted
-from sora.core.flags import FlagChangeMode
+from sora.core.mailbox import flags
+from sora.core.mailbox.flags import FlagChangeMode
 from sora.core.mailbox.names import SEPARATOR
-from sora.core.rights import get_settable_flags
+from sora.core.mailbox.rights import get_settable_flags
 from sora.mail.mailbox.mailbox_rules import normalize_mailbox_name
 from sora.mail.mailbox.sharing import DENIED_TEXT
 from sora.mail.storing.append import NewMail

@@ -15,8 +15,8 @@ from twisted.internet.defer import CancelledError
 from twisted.logger import Logger
 
 from sora.auth.networks import Network
-from sora.core.bounded_cache import BoundedCache
 from sora.core.ids import AccountId
+from sora.core.toolkit.bounded_cache import BoundedCache
 from sora.protocols.jmap.object_ids import ObjectKind, write_id
 from sora.relay.list_unsubscriber import ListUnsubscriber, UnsubscribingFailed, find_one_click_url
 from sora.rest.problem import RequestProblem

@@ -3,7 +3,7 @@
 import os
 from pathlib import Path
 
-from sora.core.file_status import is_folder
+from sora.core.system.file_status import is_folder
 
 
 def replace_file(file: Path, data: bytes, mode: int) -> None:

@@ -6,7 +6,7 @@ from typing import Final
 
 from blake3 import blake3
 
-from sora.core.file_status import is_folder
+from sora.core.system.file_status import is_folder
 
 _DIGEST: Final = 12
 """Octets of a key's hash that are stored in memory."""

@@ -11,7 +11,7 @@ from typing import Final
 
 import attrs
 
-from sora.core.access_kinds import AccessKind
+from sora.core.accounts.access_kinds import AccessKind
 
 
 class PartFate(Enum):

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 import attrs
 
 from sora.core.ids import AccountId, MailboxId
-from sora.core.uidset import find_runs
+from sora.core.mailbox.uidset import find_runs
 from sora.storage.interfaces.masters import MasterUse
 from sora.storage.interfaces.model import Actor
 

@@ -4,7 +4,7 @@ from datetime import datetime
 from enum import Enum
 from typing import TYPE_CHECKING, Protocol
 
-from sora.core.value import value
+from sora.core.toolkit.value import value
 from sora.storage.interfaces.holds import CopyObstacle
 
 if TYPE_CHECKING:

@@ -11,8 +11,8 @@ from typing import Any, Final, Protocol
 import attrs
 
 from sora.core.ids import PermanentId
-from sora.core.quota import QuotaLimits
-from sora.core.value import value
+from sora.core.mailbox.quota import QuotaLimits
+from sora.core.toolkit.value import value
 from sora.storage.interfaces.accounts import AccountLocation, describe_given_up_address
 
 CELL_NUMBER_MAX: Final = 255

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Protocol
 
 from sora.core.ids import AccountId, BodyId
-from sora.core.value import value
+from sora.core.toolkit.value import value
 from sora.storage.interfaces.model import BodyRef
 
 if TYPE_CHECKING:

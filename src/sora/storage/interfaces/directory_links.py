@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 import attrs
 
-from sora.core.account_states import AccountKind, AccountState, derive_state
+from sora.core.accounts.account_states import AccountKind, AccountState, derive_state
 from sora.core.ids import AccountId, PermanentId
 from sora.storage.interfaces.accounts import AccountLocation, AccountStatus, AccountStore
 from sora.storage.interfaces.grants import GROUP_PREFIX

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Protocol
 
 from sora.core.ids import AccountId
-from sora.core.value import value
+from sora.core.toolkit.value import value
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred

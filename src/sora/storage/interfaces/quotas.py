@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Protocol
 import attrs
 
 from sora.core.ids import AccountId, MailboxId
-from sora.core.quota import QuotaLimits, QuotaUsage
+from sora.core.mailbox.quota import QuotaLimits, QuotaUsage
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, Protocol
 
-from sora.core.value import value
+from sora.core.toolkit.value import value
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred

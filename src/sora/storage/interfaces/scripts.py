@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Protocol
 import attrs
 
 from sora.core.ids import AccountId, MailboxId
-from sora.core.rights import Rights
+from sora.core.mailbox.rights import Rights
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred

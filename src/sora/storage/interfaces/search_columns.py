@@ -7,7 +7,7 @@ from typing import Final
 
 import attrs
 
-from sora.core.ordering import SortKey, make_collation_key
+from sora.core.search.ordering import SortKey, make_collation_key
 
 ABSENT: Final = b"n"[0]
 PRESENT: Final = b"y"[0]

@@ -4,7 +4,7 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, Protocol
 
 from sora.core.ids import AccountId
-from sora.core.value import value
+from sora.core.toolkit.value import value
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred

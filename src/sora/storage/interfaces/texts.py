@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 import attrs
 
 from sora.core.ids import AccountId, BodyId, MailboxId
-from sora.core.value import value
+from sora.core.toolkit.value import value
 from sora.mime.headers import find_raw_fields
 from sora.storage.interfaces.model import MAIN_FIELDS, BodyRef
 from sora.storage.text_packs import BodyTexts, TextSection, TextTable, encode_text

@@ -5,7 +5,7 @@ from typing import Final
 
 import attrs
 
-from sora.core.bounded_cache import ENTRY_OCTETS, BoundedCache
+from sora.core.toolkit.bounded_cache import ENTRY_OCTETS, BoundedCache
 from sora.storage.postgres.connection.change_page import ChangeMark
 from sora.storage.postgres.connection.database_client import DatabaseClient
 

@@ -2,8 +2,8 @@
 
 import attrs
 
-from sora.core.quota import NO_LIMITS, TRASH_MARGIN, QuotaLimits
-from sora.core.value import value
+from sora.core.mailbox.quota import NO_LIMITS, TRASH_MARGIN, QuotaLimits
+from sora.core.toolkit.value import value
 from sora.storage.interfaces.texts import TextSource
 from sora.storage.postgres.audit_trail import PostgresAuditTrail
 from sora.storage.postgres.connection.database_client import DatabaseClient

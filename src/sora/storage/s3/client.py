@@ -10,7 +10,6 @@ from sora import aio
 from sora.aio import Reactor
 from sora.config.storage import S3Section
 from sora.core.errors import ObjectsRemain
-from sora.outbound.web_client import WebAnswer
 from sora.storage.interfaces.objects import ArchivedObject
 from sora.storage.s3 import xml
 from sora.storage.s3.listing import KeyListing
@@ -19,6 +18,7 @@ from sora.storage.s3.object_writer import ObjectWriter
 from sora.storage.s3.peculiarities import StorePeculiarity
 from sora.storage.s3.refusal import S3Refused
 from sora.storage.s3.requests import S3Request, S3Requests, UploadMismatch
+from sora.transport.web_client import WebAnswer
 
 DELETE_MAX: Final = 1000
 """Maximum keys in one request that deletes several objects."""

@@ -7,12 +7,12 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from sora import aio
-from sora.outbound.web_client import WebAnswer
 from sora.storage.s3 import xml
 from sora.storage.s3.peculiarities import StorePeculiarity
 from sora.storage.s3.refusal import S3Refused
 from sora.storage.s3.requests import S3Request, S3Requests, UploadMismatch
 from sora.storage.s3.upload_confirmation import UploadProof, judge_upload
+from sora.transport.web_client import WebAnswer
 
 log = Logger()
 

@@ -4,12 +4,12 @@ import re
 from functools import partial
 from typing import Final
 
-from sora.outbound.web_client import WebAnswer
 from sora.storage.s3 import xml
 from sora.storage.s3.http import OBJECT_MAX
 from sora.storage.s3.peculiarities import StorePeculiarity
 from sora.storage.s3.refusal import S3Refused
 from sora.storage.s3.requests import S3Request, S3Requests, UploadMismatch
+from sora.transport.web_client import WebAnswer
 
 LABEL_HEADER: Final = "x-amz-meta-sora"
 """The header that contains an object's label."""

@@ -4,13 +4,13 @@ from contextlib import suppress
 from typing import Final
 
 from sora.config.storage import S3Section
-from sora.outbound.web_client import WebAnswer
 from sora.storage.s3 import multipart
 from sora.storage.s3.object_reader import ObjectReader
 from sora.storage.s3.peculiarities import StorePeculiarity
 from sora.storage.s3.refusal import S3Refused
 from sora.storage.s3.requests import RequestPayload, S3Request, S3Requests, UploadMismatch
 from sora.storage.s3.upload_confirmation import UploadProof, judge_upload
+from sora.transport.web_client import WebAnswer
 
 _STORED: Final = (200, 201, 204)
 _UNKNOWN_HEADER: Final = (400, 501)

@@ -4,9 +4,9 @@ from email.utils import parsedate_to_datetime
 from typing import Final
 
 from sora.core.errors import ObjectStoreUnavailable
-from sora.outbound.web_client import WebAnswer
 from sora.storage.interfaces.objects import BucketFull
 from sora.storage.s3 import xml
+from sora.transport.web_client import WebAnswer
 
 REPEATED_TEXT_MAX: Final = 400
 """Maximum characters of a response that an error message quotes."""

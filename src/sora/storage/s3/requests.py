@@ -27,11 +27,10 @@ from twisted.logger import Logger
 from sora import aio
 from sora.aio import Reactor
 from sora.config.storage import S3Section
-from sora.core.breaker import BreakerState, CircuitBreaker
 from sora.core.errors import ObjectStoreUnavailable, StoreInterrupted
+from sora.core.toolkit.breaker import BreakerState, CircuitBreaker
 from sora.observe import metrics, storage_metrics
 from sora.observe.server_metrics import FAILURE, SUCCESS
-from sora.outbound.web_client import WebAnswer
 from sora.storage.requester import Requester, SharedRequester, current_requester, make_separate_requester, start_for
 from sora.storage.s3 import xml
 from sora.storage.s3.address import make_base_url, uses_path_style
@@ -41,6 +40,7 @@ from sora.storage.s3.refusal import S3Failing, S3Refused, make_refusal
 from sora.storage.s3.signing import S3Signer
 from sora.storage.s3.stalls import RequestRace, ResendBudget
 from sora.storage.scheduler import RequestScheduler, RequestSlot
+from sora.transport.web_client import WebAnswer
 
 log = Logger()
 

@@ -4,8 +4,8 @@ import re
 from enum import Enum
 from typing import Final
 
-from sora.outbound.web_client import WebAnswer
 from sora.storage.s3.requests import RequestPayload, UploadMismatch
+from sora.transport.web_client import WebAnswer
 
 _MD5: Final = re.compile("[0-9a-f]{32}")
 

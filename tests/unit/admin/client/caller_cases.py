@@ -21,7 +21,7 @@ from sora.app.wiring.state_directory import NothingKept
 from sora.auth.networks import LOOPBACK
 from sora.config.model import Configuration
 from sora.core.errors import SoraError
-from sora.core.process_requests import BEGIN_COMMAND, ProcessRequest
+from sora.core.processes.process_requests import BEGIN_COMMAND, ProcessRequest
 from sora.servers.admin_api.calls import WRONG_KEY_DELAY
 from sora.servers.http.connection_limits import HttpConnectionLimits
 from sora.servers.http.server import ApiFactory

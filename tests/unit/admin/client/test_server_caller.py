@@ -10,7 +10,7 @@ from sora.app.control_requests import require_same_server
 from sora.app.wiring.operation_requests import OperationRequests
 from sora.config.location import compute_digest
 from sora.config.model import Configuration
-from sora.core.process_requests import BEGIN_COMMAND, ProcessRequest
+from sora.core.processes.process_requests import BEGIN_COMMAND, ProcessRequest
 from tests.unit.admin.cli_case import USER
 from tests.unit.admin.client import caller_cases
 from tests.unit.admin.client.caller_cases import RunningServerTestCase

@@ -5,7 +5,7 @@ import json
 
 from click import testing
 
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.quota import QuotaLimits
 from sora.host.setup import host
 from sora.host.setup.postfix_domains import OWN_TRANSPORT
 from sora.protocols.sasl.passwords import hash_password, verify_password

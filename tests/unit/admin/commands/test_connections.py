@@ -1,6 +1,6 @@
 """Tests of `sora-admin connections`."""
 
-from sora.core.events import SignInsEnded
+from sora.core.processes.events import SignInsEnded
 from tests.unit.admin.cli_case import USER, CliTestCase
 
 

@@ -2,8 +2,8 @@
 
 import json
 
-from sora.core.flags import DELETED
 from sora.core.ids import MailboxId
+from sora.core.mailbox.flags import DELETED
 from sora.storage.interfaces.model import Actor, NewMailbox
 from tests.contract.mail import message, new_message
 from tests.support.long import long_test

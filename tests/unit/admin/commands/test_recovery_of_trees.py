@@ -4,7 +4,7 @@ import json
 from collections.abc import AsyncIterator
 
 from sora import aio
-from sora.core.rights import RightsEdit, parse_rights
+from sora.core.mailbox.rights import RightsEdit, parse_rights
 from sora.mail.mailbox.mailbox_rules import find_or_create_mailbox
 from sora.mail.mailbox.recovery import MailRecovery, RestoredPart
 from sora.storage.interfaces.model import Actor, MailboxRow, NewMailbox

@@ -7,9 +7,9 @@ from urllib.parse import urlencode
 from twisted.internet.defer import Deferred, fail
 
 from sora.administration.operations import tidying
-from sora.core import flags
 from sora.core.errors import DatabaseUnavailable
-from sora.core.flags import FlagChangeMode
+from sora.core.mailbox import flags
+from sora.core.mailbox.flags import FlagChangeMode
 from sora.storage.interfaces.api_keys import ApiKeyAccess
 from sora.storage.interfaces.model import FetchWant, FlagChange
 from tests.contract.mail import make_parsed_message, message

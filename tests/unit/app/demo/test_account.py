@@ -14,7 +14,7 @@ from twisted.trial import unittest
 from sora.app.demo.account import DEMO_ADDRESS, create_demo_accounts, print_demo_commands
 from sora.app.demo.settings import add_trial_settings
 from sora.config.load import parse_configuration
-from sora.core.listening import TcpAddress
+from sora.core.network.listening import TcpAddress
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.observe.log import log_settings
 from sora.protocols.sasl.passwords import verify_password

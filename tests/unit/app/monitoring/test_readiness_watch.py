@@ -9,7 +9,7 @@ from twisted.trial import unittest
 from sora import aio
 from sora.app.monitoring.readiness_watch import WATCH_INTERVAL, ReadinessWatch, may_have_twins
 from sora.config.load import parse_configuration
-from sora.core.readiness import READY, NodeState, Readiness
+from sora.core.processes.readiness import READY, NodeState, Readiness
 
 
 class ReadinessWatchTests(unittest.SynchronousTestCase):

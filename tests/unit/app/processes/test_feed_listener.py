@@ -9,8 +9,8 @@ from twisted.internet.task import Clock
 from twisted.trial import unittest
 
 from sora.app.processes.feed_listener import LATE_DELAY, SharedFeedListener
-from sora.core.events import FeedLost, FeedUrgency, get_account_feed_id, get_objects_feed_id
 from sora.core.ids import AccountId, MailboxId
+from sora.core.processes.events import FeedLost, FeedUrgency, get_account_feed_id, get_objects_feed_id
 from sora.mail.searching.shared_search_cache import MEMORY_SIZE, SharedSearchCache
 from sora.storage.postgres.connection.change_page import ChangePage, create_page
 from sora.storage.postgres.feed.forwarded_feed import ForwardedFeed

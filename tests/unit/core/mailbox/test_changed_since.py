@@ -5,8 +5,8 @@ from array import array
 
 from twisted.trial import unittest
 
-from sora.core.flags import DELETED
 from sora.core.mailbox import version as version_module
+from sora.core.mailbox.flags import DELETED
 from sora.core.mailbox.version import MailboxVersion
 
 

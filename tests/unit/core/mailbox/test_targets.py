@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from twisted.trial import unittest
 
 from sora.core.mailbox.targets import MessageTargets, select_by_number, select_by_uid
-from sora.core.uidset import STAR, UidSet
+from sora.core.mailbox.uidset import STAR, UidSet
 
 UIDS = st.sets(st.integers(1, 60)).map(lambda uids: array("I", sorted(uids)))
 NUMBERS = st.integers(0, 65)

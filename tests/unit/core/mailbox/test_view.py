@@ -4,11 +4,11 @@ from array import array
 
 from twisted.trial import unittest
 
-from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
 from sora.core.mailbox import alignment
+from sora.core.mailbox.flags import FLAGGED, SEEN, FlagChangeMode
+from sora.core.mailbox.uidset import STAR, UidSet
 from sora.core.mailbox.version import HISTORY_MAX, HISTORY_UIDS_MAX, MailboxVersion, find_adjacent, find_positions
 from sora.core.mailbox.view import ExpungePolicy, OwnStoreChange, SessionView
-from sora.core.uidset import STAR, UidSet
 from sora.servers.imap.fetch_items import format_message_flags
 
 

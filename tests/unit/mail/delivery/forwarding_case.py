@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.quota import QuotaLimits
 from sora.mail.delivery.forwards import ForwardRules
 from sora.mail.delivery.list_expansion import ForwardingServices
 from sora.mail.filtering.redirects import RedirectRules

@@ -3,8 +3,8 @@
 from sora.config.sharing import SharedMailboxesSection
 from sora.core.errors import OverQuota
 from sora.core.ids import AccountId
-from sora.core.quota import QuotaLimits
-from sora.core.rights import RightsEdit, parse_rights
+from sora.core.mailbox.quota import QuotaLimits
+from sora.core.mailbox.rights import RightsEdit, parse_rights
 from sora.storage.interfaces.model import NewMailbox
 from tests.unit.mail.filtering.filing_case import ANN, MAIL, FilingCase
 

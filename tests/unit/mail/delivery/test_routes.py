@@ -6,7 +6,7 @@ from itertools import count, permutations
 from twisted.internet.defer import Deferred
 
 from sora.config.sharing import SharedMailboxesSection
-from sora.core.rights import RightsEdit, parse_rights
+from sora.core.mailbox.rights import RightsEdit, parse_rights
 from sora.mail.delivery.member_copies import MemberCourier
 from sora.storage.interfaces.model import NewMailbox
 from tests.unit.mail.delivery.forwarding_case import BOB, EVE, INFO, TEAM, ForwardingCase

@@ -7,7 +7,7 @@ from twisted.internet.task import Clock
 from twisted.trial import unittest
 
 from sora.aio import start
-from sora.core.flags import SEEN, FlagChangeMode
+from sora.core.mailbox.flags import SEEN, FlagChangeMode
 from sora.mail.emails import account_view_cache
 from sora.mail.emails.account_view_cache import AccountViewCache
 from sora.mail.reading.message_reader import MessageReader

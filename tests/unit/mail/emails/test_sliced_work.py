@@ -9,8 +9,8 @@ from typing import Any
 from twisted.trial import unittest
 
 from sora.aio import start
-from sora.core import sliced_work
-from sora.core.sliced_work import sort_in_slices
+from sora.core.toolkit import sliced_work
+from sora.core.toolkit.sliced_work import sort_in_slices
 from sora.mail.emails import email_columns
 from sora.mail.emails.email_columns import MISSING_ID, EmailColumns
 

@@ -8,8 +8,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from sora.aio import start
 from sora.core.errors import BodyUnavailable, DatabaseUnavailable
-from sora.core.flags import DELETED, SEEN, FlagChangeMode
 from sora.core.ids import MailboxId
+from sora.core.mailbox.flags import DELETED, SEEN, FlagChangeMode
 from sora.jobs.mailbox_events import ATTEMPTS_MAX
 from sora.mail.mailbox.event_recorder import MailboxEventRecorder
 from sora.mail.passed_on import SUPPLIED_MARK

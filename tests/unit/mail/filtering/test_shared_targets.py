@@ -2,7 +2,7 @@
 
 from sora.config.sharing import SharedMailboxesSection
 from sora.core.ids import AccountId, MailboxId
-from sora.core.rights import RightsEdit, parse_rights
+from sora.core.mailbox.rights import RightsEdit, parse_rights
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import Actor, NewMailbox
 from tests.unit.mail.filtering.filing_case import ANN, MAIL, FilingCase

@@ -6,7 +6,7 @@ from twisted.trial import unittest
 from sora.config.sharing import SharedMailboxesSection
 from sora.core import limits
 from sora.core.errors import MailboxExists
-from sora.core.rights import RightsEdit, parse_rights
+from sora.core.mailbox.rights import RightsEdit, parse_rights
 from sora.mail.mailbox.shared_store import NamespacedStore
 from sora.storage.interfaces.model import NewMailbox
 from tests.support.blocking_store import BlockingStore

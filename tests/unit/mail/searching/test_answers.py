@@ -5,8 +5,8 @@ from unittest.mock import Mock
 
 from twisted.trial import unittest
 
-from sora.core.criteria import SearchField, TextCriterion
 from sora.core.ids import MailboxId
+from sora.core.search.criteria import SearchField, TextCriterion
 from sora.mail.searching.answers import CACHED_OCTETS_MAX, SearchAnswerCache
 from sora.mail.searching.shared_search_cache import CHANGED_TEXTS_MAX, MEMORY_SIZE, MailboxEdition, SharedSearchCache
 

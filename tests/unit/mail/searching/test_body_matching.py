@@ -8,8 +8,8 @@ from itertools import pairwise
 
 from twisted.trial import unittest
 
-from sora.core import criteria as keys
-from sora.core.word_patterns import WordMatch
+from sora.core.language.word_patterns import WordMatch
+from sora.core.search import criteria as keys
 from sora.mail.searching import body_matching
 from sora.mail.searching.body_matching import match_header, match_whole_text
 from sora.mime import whole_text

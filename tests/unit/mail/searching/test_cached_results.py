@@ -5,9 +5,9 @@ from random import Random
 
 from twisted.trial import unittest
 
-from sora.core import criteria as keys
-from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
+from sora.core.mailbox.flags import FLAGGED, SEEN, FlagChangeMode
 from sora.core.mailbox.view import SessionView
+from sora.core.search import criteria as keys
 from sora.mail.searching.indexed import IndexedTextSearch
 from sora.mail.searching.searcher import Searcher
 from sora.storage.interfaces.model import FlagChange

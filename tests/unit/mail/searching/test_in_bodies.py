@@ -7,11 +7,11 @@ import attrs
 from twisted.internet.defer import fail
 from twisted.trial import unittest
 
-from sora.core import criteria as keys
 from sora.core.errors import BodyUnavailable, TooCostly
+from sora.core.language.word_patterns import WordMatch
 from sora.core.limits import MIME_DEPTH_MAX, MIME_PARTS_MAX
 from sora.core.mailbox.view import SessionView
-from sora.core.word_patterns import WordMatch
+from sora.core.search import criteria as keys
 from sora.mail.reading.part_reader import run_at_once
 from sora.mail.searching import body_matching, in_bodies
 from sora.mail.searching.indexed import IndexedTextSearch

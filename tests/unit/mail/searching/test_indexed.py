@@ -7,13 +7,13 @@ from typing import Any
 from twisted.internet.defer import succeed
 from twisted.trial import unittest
 
-from sora.core import criteria as keys
 from sora.core import limits
-from sora.core.criteria import SearchCriteria
-from sora.core.flags import SEEN
+from sora.core.language.text import fold_text
+from sora.core.mailbox.flags import SEEN
+from sora.core.mailbox.uidset import UidSet
 from sora.core.mailbox.view import ExpungePolicy, SessionView
-from sora.core.text import fold_text
-from sora.core.uidset import UidSet
+from sora.core.search import criteria as keys
+from sora.core.search.criteria import SearchCriteria
 from sora.jobs.text_index import TextIndexer
 from sora.mail.searching import searcher
 from sora.mail.searching.in_packs import StepMatches

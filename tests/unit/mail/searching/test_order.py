@@ -8,9 +8,9 @@ from twisted.trial import unittest
 
 from sora.aio import start
 from sora.core.errors import LimitReached
-from sora.core.flags import SEEN
+from sora.core.mailbox.flags import SEEN
 from sora.core.mailbox.threads import ThreadAlgorithm
-from sora.core.ordering import SortKey
+from sora.core.search.ordering import SortKey
 from sora.mail.searching import order
 from sora.mail.searching.order import MessageOrders
 from sora.protocols.imap import search_parse

@@ -10,8 +10,8 @@ from sora.aio import start
 from sora.config.sharing import SharedMailboxesSection
 from sora.core import limits
 from sora.core.errors import DatabaseUnavailable, NoSuchMailbox
-from sora.core.flags import DELETED, SEEN, FlagChangeMode
-from sora.core.rights import ALL_RIGHTS, RightsEdit
+from sora.core.mailbox.flags import DELETED, SEEN, FlagChangeMode
+from sora.core.mailbox.rights import ALL_RIGHTS, RightsEdit
 from sora.mail.mailbox.sharing import MailboxSharing
 from sora.mail.selected.mailbox_state_cache import STATE_WEIGHT, MailboxStateCache
 from sora.mail.selected.message_changer import MessageChanger

@@ -4,7 +4,7 @@ from twisted.trial import unittest
 
 from sora.aio import start
 from sora.core.errors import CommitUnknown, DatabaseUnavailable
-from sora.core.flags import DELETED, FlagChangeMode
+from sora.core.mailbox.flags import DELETED, FlagChangeMode
 from sora.mail.selected.message_changer import MessageChanger
 from sora.storage.interfaces.model import FlagChange
 from tests.unit.mail.fixture import MailFixture

@@ -4,7 +4,7 @@ from twisted.trial import unittest
 
 from sora.aio import start
 from sora.core.errors import NoSuchMailbox
-from sora.core.flags import DELETED, FLAGGED, FlagChangeMode
+from sora.core.mailbox.flags import DELETED, FLAGGED, FlagChangeMode
 from sora.core.mailbox.view import ExpungePolicy, SessionView
 from sora.mail.selected import mailbox_state_cache
 from sora.storage.interfaces.model import FlagChange

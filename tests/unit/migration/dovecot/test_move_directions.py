@@ -6,7 +6,7 @@ from typing import Any
 
 from twisted.internet.defer import succeed
 
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.quota import QuotaLimits
 from sora.mail.account_report import AccountReport
 from sora.migration.dovecot.config import DovecotConfiguration, DovecotNamespaces, DovecotSection
 from sora.migration.dovecot.doveadm import DovecotMailLocation

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from sora.core.flags import ANSWERED, DRAFT, FLAGGED, SEEN
+from sora.core.mailbox.flags import ANSWERED, DRAFT, FLAGGED, SEEN
 from sora.migration.mail_files import gmail_labels, header_notes
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)

@@ -3,7 +3,7 @@
 from functools import partial
 from typing import Any
 
-from sora.core.rights import RightsEdit, format_rights
+from sora.core.mailbox.rights import RightsEdit, format_rights
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from tests.unit.migration.maildir.account import AccountCase
 

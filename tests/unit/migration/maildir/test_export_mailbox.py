@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from sora.core.flags import SEEN, FlagChangeMode
+from sora.core.mailbox.flags import SEEN, FlagChangeMode
 from sora.storage.interfaces.model import Actor, FlagChange, NewMailbox
 from tests.contract.mail import new_message
 from tests.integration.admin.dovecot_maildir import contents, mail

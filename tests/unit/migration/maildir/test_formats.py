@@ -7,8 +7,8 @@ import struct
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from sora.core.flags import ANSWERED, DELETED, DRAFT, FLAGGED, SEEN
-from sora.core.rights import RightsGrant
+from sora.core.mailbox.flags import ANSWERED, DELETED, DRAFT, FLAGGED, SEEN
+from sora.core.mailbox.rights import RightsGrant
 from sora.migration.maildir import (
     acl_file,
     compressed,

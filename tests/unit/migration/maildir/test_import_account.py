@@ -1,6 +1,6 @@
 """Tests of importing the ACL files of a Maildir."""
 
-from sora.core.rights import parse_rights
+from sora.core.mailbox.rights import parse_rights
 from tests.unit.migration.maildir.account import AccountCase
 
 

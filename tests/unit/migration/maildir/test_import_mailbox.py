@@ -3,7 +3,7 @@
 import shutil
 from pathlib import Path
 
-from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
+from sora.core.mailbox.flags import FLAGGED, SEEN, FlagChangeMode
 from sora.mail.storing.importing import IMPORT_ACTOR
 from sora.migration.maildir import import_mailbox, reading
 from sora.migration.maildir.state_database import MaildirStateDatabase

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.quota import QuotaLimits
 from tests.integration.admin.dovecot_maildir import mail
 from tests.unit.migration.maildir.account import AccountCase
 

@@ -4,8 +4,8 @@ import shutil
 from functools import partial
 from typing import Any
 
-from sora.core.quota import QuotaLimits
-from sora.core.rights import RightsEdit, format_rights
+from sora.core.mailbox.quota import QuotaLimits
+from sora.core.mailbox.rights import RightsEdit, format_rights
 from sora.mail.account_report import AccountReport
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from sora.mail.storing.importing import IMPORT_ACTOR

@@ -3,8 +3,8 @@
 import json
 import zlib
 
-from sora.core.flags import SEEN
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.flags import SEEN
+from sora.core.mailbox.quota import QuotaLimits
 from sora.mail.storing.importing import IMPORT_ACTOR
 from sora.migration.pull.pull_progress import MESSAGES_ENTRY, PROGRESS_ENTRY
 from tests.unit.migration.pull.imap_service import ImapService, ServiceCase, make_mail

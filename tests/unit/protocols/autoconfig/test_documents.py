@@ -8,8 +8,8 @@ from cryptography.hazmat.primitives.asymmetric import ed25519
 from cryptography.hazmat.primitives.serialization import pkcs7
 from twisted.trial import unittest
 
-from sora.core.address import parse_account_address
-from sora.core.mail_service import parse_service
+from sora.core.addressing.address import parse_account_address
+from sora.core.network.mail_service import parse_service
 from sora.protocols.autoconfig import apple, outlook, page, thunderbird
 from sora.protocols.autoconfig.offer import AutoconfigOffer, OAuthClient
 from sora.protocols.autoconfig.records import make_records

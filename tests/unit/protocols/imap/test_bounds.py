@@ -7,7 +7,7 @@ import attrs
 from twisted.trial import unittest
 
 from sora.core import limits
-from sora.core.address import ADDRESS_MAX
+from sora.core.addressing.address import ADDRESS_MAX
 from sora.core.errors import LimitReached
 from sora.protocols.imap import acl_parse, metadata_parse
 from sora.protocols.imap.framer import (

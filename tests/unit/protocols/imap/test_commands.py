@@ -5,10 +5,11 @@ from typing import Any
 
 from twisted.trial import unittest
 
-from sora.core import flags, limits
+from sora.core import limits
 from sora.core.errors import LimitReached, MailboxNameInvalid
-from sora.core.flags import FlagChangeMode
-from sora.core.uidset import UidSet
+from sora.core.mailbox import flags
+from sora.core.mailbox.flags import FlagChangeMode
+from sora.core.mailbox.uidset import UidSet
 from sora.protocols.imap import append_parse, framer, listing, select_parse
 from sora.protocols.imap import commands as c
 from sora.protocols.imap.tokens import ImapSyntaxError

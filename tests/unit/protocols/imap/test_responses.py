@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 
 from twisted.trial import unittest
 
-from sora.core import flags
+from sora.core.mailbox import flags
 from sora.protocols.imap import responses as r
 
 

@@ -5,7 +5,7 @@ from twisted.trial import unittest
 from sora.core.errors import CharsetUnknown, LimitReached
 from sora.core.limits import IMAP_SORT_KEYS_MAX
 from sora.core.mailbox.threads import ThreadAlgorithm
-from sora.core.ordering import SortKey
+from sora.core.search.ordering import SortKey
 from sora.protocols.imap import framer
 from sora.protocols.imap import search_parse as sc
 from sora.protocols.imap.fetch_parse import MessageNumberRange

@@ -5,8 +5,8 @@ from typing import Any
 
 from twisted.trial import unittest
 
-from sora.core.criteria import SearchField
-from sora.core.text import fold_text
+from sora.core.language.text import fold_text
+from sora.core.search.criteria import SearchField
 from sora.mail.searching.in_view import compute_masks
 from sora.protocols.jmap.email_filters import parse_email_filter
 from sora.protocols.jmap.errors import MethodError

@@ -5,7 +5,7 @@ import unittest
 import jwt
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from sora.core.encoding import encode_base64url
+from sora.core.formats.encoding import encode_base64url
 from sora.protocols.jmap.web_push import (
     ApplicationServerKey,
     PushDestinations,

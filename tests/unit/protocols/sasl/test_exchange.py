@@ -6,7 +6,8 @@ from itertools import pairwise
 
 from twisted.trial import unittest
 
-from sora.core import address, limits
+from sora.core import limits
+from sora.core.addressing import address
 from sora.protocols.sasl.exchange import LINE_MAX, SaslExchange, decode
 from sora.protocols.sasl.mechanisms import (
     ExternalMechanism,

@@ -6,7 +6,7 @@ import attrs
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.core import limits
-from sora.core.origin import ForwardedOrigin
+from sora.core.network.origin import ForwardedOrigin
 from sora.protocols.wire.proxy_header import (
     ProxyHeaderMalformed,
     ProxyHeaderMissing,

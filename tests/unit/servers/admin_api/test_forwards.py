@@ -3,7 +3,7 @@
 from itertools import pairwise
 from typing import Any
 
-from sora.core.password_marker import make_marker
+from sora.core.accounts.password_marker import make_marker
 from sora.mail.mailbox.mailbox_rules import DEFAULT_MAILBOXES
 from tests.unit.servers.admin_api.api_case import ApiTestCase
 

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from sora.core.account_states import AccountKind
+from sora.core.accounts.account_states import AccountKind
 from sora.core.errors import AddressInherited
 from tests.unit.servers.admin_api.api_case import ApiTestCase
 

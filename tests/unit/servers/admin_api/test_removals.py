@@ -5,9 +5,9 @@ from urllib.parse import quote, unquote
 
 import attrs
 
-from sora.core import flags
-from sora.core.flags import FlagChangeMode
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox import flags
+from sora.core.mailbox.flags import FlagChangeMode
+from sora.core.mailbox.quota import QuotaLimits
 from sora.migration.maildir.held_mail import list_held_mailboxes
 from sora.storage.interfaces.audit_trail import AuditQuery
 from sora.storage.interfaces.model import FlagChange, NewMailbox

@@ -5,7 +5,7 @@ from functools import partial
 from twisted.internet.defer import Deferred
 
 from sora.administration.caller import EnabledFeatures
-from sora.core.password_marker import UNKNOWN_STAMP, make_marker
+from sora.core.accounts.password_marker import UNKNOWN_STAMP, make_marker
 from sora.mail.address_directory import AddressDirectory
 from sora.mail.delivery.recipient_lookup import resolve_recipients
 from sora.storage.interfaces.model import NewMailbox

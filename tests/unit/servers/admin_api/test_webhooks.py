@@ -3,7 +3,7 @@
 import json
 from typing import Any
 
-from sora.core.account_states import AccountKind
+from sora.core.accounts.account_states import AccountKind
 from tests.unit.servers.admin_api.api_case import ApiTestCase
 
 URL = "https://user:hidden@crm.example:8443/hidden?token=hidden"

@@ -15,7 +15,7 @@ from twisted.python.failure import Failure
 from twisted.trial import unittest
 
 from sora.core.errors import DatabaseUnavailable
-from sora.core.mail_service import parse_service
+from sora.core.network.mail_service import parse_service
 from sora.protocols.autoconfig import outlook
 from sora.protocols.autoconfig.offer import AutoconfigOffer
 from sora.servers.http.autoconfig import (

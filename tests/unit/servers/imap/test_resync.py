@@ -8,7 +8,7 @@ from twisted.trial import unittest
 
 from sora.core import limits
 from sora.core.errors import LimitReached
-from sora.core.uidset import UidSet, find_runs
+from sora.core.mailbox.uidset import UidSet, find_runs
 from sora.protocols.imap.framer import ImapCommandLine
 from sora.protocols.imap.select_parse import ResyncParameter, SequenceMatch, find_vanished
 from sora.protocols.imap.tokens import ImapSyntaxError

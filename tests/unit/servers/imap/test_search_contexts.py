@@ -8,11 +8,11 @@ from twisted.internet.defer import fail, succeed
 from twisted.trial import unittest
 
 from sora.aio import start
-from sora.core.criteria import AllMessages, SearchCriteria
 from sora.core.errors import BodyUnavailable
 from sora.core.mailbox.version import MailboxVersion
 from sora.core.mailbox.view import SessionView
-from sora.core.ordering import Order, SortKey
+from sora.core.search.criteria import AllMessages, SearchCriteria
+from sora.core.search.ordering import Order, SortKey
 from sora.servers.imap.search_contexts import SearchContext, SearchContexts
 
 BY_SIZE: Order = ((SortKey.SIZE, False),)

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.quota import QuotaLimits
 from tests.unit.servers.jmap.jmap_case import RAW, JmapTestCase
 from tests.unit.servers.user_api.user_api_case import ANN
 

@@ -4,7 +4,7 @@ import random
 from collections.abc import Iterable
 from typing import Any
 
-from sora.core.flags import DELETED, SEEN, FlagChangeMode
+from sora.core.mailbox.flags import DELETED, SEEN, FlagChangeMode
 from sora.storage.interfaces.model import Actor, FlagChange
 from tests.unit.servers.jmap.jmap_case import RAW, JmapTestCase
 from tests.unit.servers.user_api.user_api_case import ANN

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from sora.core.flags import FlagChangeMode
+from sora.core.mailbox.flags import FlagChangeMode
 from sora.storage.interfaces.model import FlagChange
 from tests.unit.servers.jmap.jmap_case import RAW, JmapTestCase
 from tests.unit.servers.user_api.user_api_case import BOB

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from sora.core.flags import SEEN, FlagChangeMode
+from sora.core.mailbox.flags import SEEN, FlagChangeMode
 from sora.storage.interfaces.model import FlagChange
 from tests.unit.servers.jmap.changing_case import ChangingTestCase
 from tests.unit.servers.jmap.jmap_case import RAW

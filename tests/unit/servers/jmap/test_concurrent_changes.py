@@ -5,8 +5,8 @@ from typing import Any
 
 from twisted.internet.defer import Deferred, succeed
 
-from sora.core.flags import DELETED, FlagChangeMode
 from sora.core.ids import MailboxId
+from sora.core.mailbox.flags import DELETED, FlagChangeMode
 from sora.servers.jmap.calls.context import READINGS_MAX
 from sora.storage.interfaces.model import Actor, FlagChange, NewMailbox
 from tests.unit.servers.jmap.changing_case import RefusalTestCase

@@ -6,7 +6,7 @@ from typing import Any
 from twisted.trial import unittest
 
 from sora import aio
-from sora.core.rights import ALL_RIGHTS, RightsGrant
+from sora.core.mailbox.rights import ALL_RIGHTS, RightsGrant
 from sora.servers.jmap.mailbox.mailboxes import make_known_mailboxes
 from sora.storage.interfaces.grants import DomainPrincipal, MailboxShare
 

@@ -7,7 +7,7 @@ from typing import Any
 from twisted.logger import capturedLogs
 from wsproto.events import CloseConnection
 
-from sora.core.account_states import AccountKind
+from sora.core.accounts.account_states import AccountKind
 from sora.servers.jmap import session
 from sora.servers.jmap.table import METHODS
 from sora.servers.user_api.table import OPERATIONS

@@ -5,8 +5,8 @@ from typing import Any
 from twisted.internet.defer import fail
 
 from sora.core.errors import DatabaseUnavailable, OverQuota
-from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.flags import FLAGGED, SEEN, FlagChangeMode
+from sora.core.mailbox.quota import QuotaLimits
 from sora.servers.jmap.table import METHODS
 from sora.storage.interfaces.model import Actor, FlagChange
 from sora.storage.postgres.mail.mailboxes import PostgresMailboxes

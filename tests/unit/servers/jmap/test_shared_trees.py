@@ -3,7 +3,7 @@
 from typing import Any
 
 from sora.core.errors import Busy
-from sora.core.rights import RightsEdit, parse_rights
+from sora.core.mailbox.rights import RightsEdit, parse_rights
 from sora.protocols.jmap.object_ids import ObjectKind, write_id
 from sora.servers.jmap.calls.context import SHARE
 from sora.storage.interfaces.model import NewMailbox

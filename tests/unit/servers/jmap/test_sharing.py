@@ -6,8 +6,8 @@ from unittest import mock
 import attrs
 
 from sora.config.sharing import SharedMailboxesSection
-from sora.core.flags import FLAGGED
-from sora.core.rights import RightsEdit, format_rights, parse_right_words, parse_rights
+from sora.core.mailbox.flags import FLAGGED
+from sora.core.mailbox.rights import RightsEdit, format_rights, parse_right_words, parse_rights
 from sora.servers.jmap.calls.context import PRINCIPALS, SHARE
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import NewMailbox

@@ -5,7 +5,7 @@ import struct
 
 from twisted.internet.defer import Deferred, fail
 
-from sora.core.account_states import AccountKind
+from sora.core.accounts.account_states import AccountKind
 from sora.core.errors import DatabaseUnavailable
 from sora.mail.delivery.admission_tracer import AdmissionTracer
 from sora.mail.outgoing_gate import TICKET_LIFETIME, OutgoingGate

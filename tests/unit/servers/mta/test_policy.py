@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from sora.core.errors import DatabaseUnavailable
 from sora.core.ids import PermanentId
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.quota import QuotaLimits
 from sora.mail.delivery.admission_tracer import AdmissionTracer
 from sora.mail.delivery.recipient_admission import RecipientAdmission
 from sora.protocols.mta.policy import PolicyFramer, PolicyRequest, PolicyRequestTooLong

@@ -2,8 +2,8 @@
 
 from twisted.trial import unittest
 
+from sora.core.accounts.organisation_states import describe_lock
 from sora.core.errors import AccountLocked, ProtocolOff
-from sora.core.organisation_states import describe_lock
 from sora.servers.proxy.backend_connection import pass_on_notice
 
 LOCK = describe_lock("this account", "billing@example.org")

@@ -10,8 +10,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from sora import aio
 from sora.core.limits import BACKEND_SIGN_IN_TIME_MAX
-from sora.core.origin import ForwardedOrigin
-from sora.core.readiness import NodeState, Readiness
+from sora.core.network.origin import ForwardedOrigin
+from sora.core.processes.readiness import NodeState, Readiness
 from sora.net.outgoing import HostSilent, HostUnreachable
 from sora.net.timer_wheel import TimerWheel
 from sora.servers.proxy import pool

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from sora import aio
 from sora.core.ids import AccountId
-from sora.core.origin import ForwardedOrigin
+from sora.core.network.origin import ForwardedOrigin
 from sora.net.timer_wheel import TimerWheel
 from sora.servers.proxy.assigned_accounts import AssignedAccounts
 from sora.servers.proxy.backend import FAILURES_MAX, SLOW_START, Backend

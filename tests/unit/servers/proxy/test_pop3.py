@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from sora.app.wiring.proxy_listeners import ProxyOnlyServer
 from sora.config.load import parse_configuration
-from sora.core.origin import UNKNOWN_ORIGIN
+from sora.core.network.origin import UNKNOWN_ORIGIN
 from sora.servers.proxy import pool as pools
 from tests.dialogs.connections import MemoryClient, MemoryTransport
 

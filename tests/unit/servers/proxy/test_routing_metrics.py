@@ -7,7 +7,7 @@ from twisted.internet.task import Clock
 from twisted.trial import unittest
 
 from sora.core.errors import AuthenticationFailed, IssuerUnavailable
-from sora.core.origin import ForwardedOrigin
+from sora.core.network.origin import ForwardedOrigin
 from sora.net.timer_wheel import TimerWheel
 from sora.servers.proxy.backend import Backend
 from sora.servers.proxy.backend_connection import NoBackendAvailable

@@ -3,7 +3,7 @@
 from typing import Any
 from urllib.parse import quote
 
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.quota import QuotaLimits
 from tests.unit.servers.user_api.moved_message import move_before_search
 from tests.unit.servers.user_api.user_api_case import ANN, BOB, SHARED, UserApiTestCase
 

@@ -13,8 +13,8 @@ from twisted.internet.defer import ensureDeferred
 from sora.auth import second_factors
 from sora.auth.new_password import PasswordHasher
 from sora.auth.scram_keys import ProofVerifier
-from sora.core.encoding import encode_base64url
 from sora.core.errors import AuthenticationFailed
+from sora.core.formats.encoding import encode_base64url
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.credentials import NewCredential
 from sora.storage.interfaces.second_factors import FREE_GUESSES, GUESS_WAIT

@@ -11,7 +11,7 @@ from sora.auth.single_sign_on import SingleSignOn
 from sora.auth.throttle import ThrottleRules
 from sora.config.oauth import SingleSignOnSection
 from sora.config.secret import Secret
-from sora.core.encoding import encode_base64url
+from sora.core.formats.encoding import encode_base64url
 from sora.servers.http.page_requests import PageCookie
 from sora.storage.interfaces.accounts import AccountStatus
 from tests.unit.auth.issuer import AUDIENCE, ISSUER, Issuer

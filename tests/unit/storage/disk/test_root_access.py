@@ -13,7 +13,7 @@ from sora.admin.backup.backup_location import open_place
 from sora.app.control import client
 from sora.config.load import parse_configuration
 from sora.core.errors import ConfigurationInvalid, ObjectStoreUnavailable
-from sora.core.process_requests import BACKENDS_LIST
+from sora.core.processes.process_requests import BACKENDS_LIST
 from sora.embedded import home as homes
 from sora.embedded import major_upgrade, startup, status
 from sora.embedded.lock import open_lock_file

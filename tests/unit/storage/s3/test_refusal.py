@@ -4,8 +4,8 @@ from email.utils import formatdate
 
 from twisted.trial import unittest
 
-from sora.outbound.web_client import WebAnswer
 from sora.storage.s3.refusal import S3Failing, S3Refused, make_refusal
+from sora.transport.web_client import WebAnswer
 
 TEMPORARY = (
     *((500, "InternalError"), (502, ""), (503, "ServiceUnavailable"), (504, ""), (520, ""), (408, ""), (425, "")),

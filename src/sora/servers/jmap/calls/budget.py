@@ -13,7 +13,7 @@ from twisted.internet.interfaces import IReactorTime
 from sora import aio
 from sora.core.errors import LimitReached
 from sora.core.limits import TURN_TIME_MAX
-from sora.core.sliced_work import iterate_slices
+from sora.core.toolkit.sliced_work import iterate_slices
 from sora.protocols.jmap.limits import JmapLimits
 from sora.storage.transfers.budget import get_claim
 

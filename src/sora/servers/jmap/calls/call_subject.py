@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
 from typing import Any, Final
 
-from sora.core.flags import is_keyword
+from sora.core.mailbox.flags import is_keyword
 from sora.observe.command_log import format_subject
 from sora.protocols.jmap.object_ids import ObjectKind, parse_id
 from sora.protocols.jmap.requests import MethodCall

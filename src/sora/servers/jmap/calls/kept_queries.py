@@ -3,8 +3,8 @@
 from collections.abc import Hashable
 from typing import Final, NamedTuple
 
-from sora.core.bounded_cache import BoundedCache
 from sora.core.ids import AccountId
+from sora.core.toolkit.bounded_cache import BoundedCache
 from sora.mail.emails.account_view import AccountMark, AccountView
 from sora.mail.emails.email_list import EmailList
 

@@ -6,7 +6,7 @@ and if the new version is refused, the old one is kept.
 
 from collections.abc import Collection, Sequence
 
-from sora.core.flags import DRAFT
+from sora.core.mailbox.flags import DRAFT
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.mailbox_view import EmailCopy
 from sora.protocols.jmap.object_ids import ObjectKind, parse_id

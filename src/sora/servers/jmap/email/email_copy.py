@@ -8,8 +8,8 @@ from typing import Any, Final
 import attrs
 
 from sora.core.errors import SoraError
-from sora.core.flags import FlagChangeMode
 from sora.core.ids import MailboxId
+from sora.core.mailbox.flags import FlagChangeMode
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.email_editor import RetryReason
 from sora.mail.emails.email_plan import EmailChange, FlagEdit

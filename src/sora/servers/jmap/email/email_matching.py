@@ -8,9 +8,9 @@ from typing import Any, Final
 
 import attrs
 
-from sora.core.criteria import SearchCriteria
-from sora.core.flags import DELETED, make_flag_table
-from sora.core.sliced_work import SLICE_SIZE
+from sora.core.mailbox.flags import DELETED, make_flag_table
+from sora.core.search.criteria import SearchCriteria
+from sora.core.toolkit.sliced_work import SLICE_SIZE
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.email_columns import MISSING_ID
 from sora.mail.emails.mailbox_view import MailboxView

@@ -3,7 +3,7 @@
 from collections.abc import Hashable, Mapping, Sequence
 from typing import Any, Final
 
-from sora.core.flags import FlagChangeMode
+from sora.core.mailbox.flags import FlagChangeMode
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.email_editor import EMAILS_PER_TURN
 from sora.mail.emails.email_plan import EmailChange, FlagEdit

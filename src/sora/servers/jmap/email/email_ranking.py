@@ -6,8 +6,8 @@ A score depends only on the Email and the filter, so new mail changes no other E
 from collections import Counter
 from typing import Final
 
-from sora.core.criteria import SearchCriteria, SearchField, TextCriterion, make_word_criterion
-from sora.core.word_patterns import WordMatch, is_short_word
+from sora.core.language.word_patterns import WordMatch, is_short_word
+from sora.core.search.criteria import SearchCriteria, SearchField, TextCriterion, make_word_criterion
 from sora.protocols.jmap.email_filters import list_wanted_texts
 from sora.protocols.jmap.filters import FilterProgram
 from sora.servers.jmap.calls.context import JmapContext

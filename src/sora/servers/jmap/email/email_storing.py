@@ -9,8 +9,8 @@ from typing import Any, Final
 import attrs
 
 from sora.core.errors import NotPermitted
-from sora.core.flags import spell_as_registered
 from sora.core.ids import MailboxId, ModSeq
+from sora.core.mailbox.flags import spell_as_registered
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.mailbox_view import EmailCopy
 from sora.mail.mailbox.shared_store import NamespacedStore

@@ -2,8 +2,8 @@
 
 from itertools import compress
 
-from sora.core.criteria import SearchCriteria
-from sora.core.flags import DELETED
+from sora.core.mailbox.flags import DELETED
+from sora.core.search.criteria import SearchCriteria
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.mailbox_view import MailboxView
 from sora.self_service.client_presence import run_while_present

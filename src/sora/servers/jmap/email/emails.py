@@ -8,10 +8,10 @@ from typing import Any, Final
 
 import attrs
 
-from sora.core.bounded_cache import ENTRY_OCTETS, BoundedCache
 from sora.core.errors import BodyUnavailable
 from sora.core.ids import MailboxId
-from sora.core.object_size import measure_objects
+from sora.core.toolkit.bounded_cache import ENTRY_OCTETS, BoundedCache
+from sora.core.toolkit.object_size import measure_objects
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.mailbox_view import EmailCopy
 from sora.mail.reading.excerpt_reader import WantedBody, add_trace

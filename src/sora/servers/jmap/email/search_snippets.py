@@ -10,7 +10,7 @@ import attrs
 
 from sora.core.errors import TooCostly
 from sora.core.ids import MailboxId
-from sora.core.word_patterns import SearchTerm
+from sora.core.language.word_patterns import SearchTerm
 from sora.mail.emails.mailbox_view import EmailCopy
 from sora.protocols.jmap.arguments import argument, read_id, read_ids
 from sora.protocols.jmap.email_filters import parse_email_filter

@@ -15,10 +15,10 @@ from typing import Any, Final
 
 import attrs
 
-from sora.core.criteria import SearchCriteria, Step, TextCriterion, make_word_criterion
 from sora.core.ids import MailboxId
-from sora.core.text import fold_for_reader, normalize_text
-from sora.core.word_patterns import SoughtWords, WordMatch, make_patterns
+from sora.core.language.text import fold_for_reader, normalize_text
+from sora.core.language.word_patterns import SoughtWords, WordMatch, make_patterns
+from sora.core.search.criteria import SearchCriteria, Step, TextCriterion, make_word_criterion
 from sora.mail.emails.account_view import AccountView
 from sora.protocols.jmap.arguments import argument, read_id
 from sora.protocols.jmap.email_filters import ContainsText, list_wanted_texts, parse_email_filter

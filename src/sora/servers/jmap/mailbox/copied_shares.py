@@ -8,7 +8,7 @@ import attrs
 
 from sora.core.ids import MailboxId
 from sora.core.mailbox.copied_rights import list_names_above, plan_origins, trace_origins
-from sora.core.rights import NO_RIGHTS
+from sora.core.mailbox.rights import NO_RIGHTS
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.mailbox_editor import ShareChange
 from sora.mail.mailbox.sharing import DENIED_TEXT

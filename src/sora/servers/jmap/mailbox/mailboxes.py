@@ -9,10 +9,10 @@ from weakref import WeakKeyDictionary
 
 import attrs
 
+from sora.core.language.text import fold_letters
 from sora.core.mailbox.names import INBOX, SEPARATOR
-from sora.core.rights import OWN_MARKS, format_rights
-from sora.core.sliced_work import Pause
-from sora.core.text import fold_letters
+from sora.core.mailbox.rights import OWN_MARKS, format_rights
+from sora.core.toolkit.sliced_work import Pause
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.mailbox_view import MailboxView
 from sora.protocols.jmap.arguments import argument, read_boolean, read_string

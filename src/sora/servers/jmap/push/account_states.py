@@ -12,7 +12,8 @@ from twisted.python.failure import Failure
 
 from sora import aio
 from sora.core.errors import SoraError
-from sora.core.events import (
+from sora.core.ids import AccountId
+from sora.core.processes.events import (
     EVERYONE_FEED_ID,
     AccountChanged,
     AccountFeedEvent,
@@ -26,7 +27,6 @@ from sora.core.events import (
     get_account_feed_id,
     get_objects_feed_id,
 )
-from sora.core.ids import AccountId
 from sora.mail.emails.account_view import AccountView
 from sora.mail.mailbox.sharing import SharedAccount
 from sora.protocols.jmap.state_changes import States, choose_types, find_changed_states, write_delivery_state

@@ -7,7 +7,7 @@ from zlib import crc32
 
 import attrs
 
-from sora.core.access_kinds import AccessKind
+from sora.core.accounts.access_kinds import AccessKind
 from sora.mail.access.entries import AccessEntry
 from sora.protocols.jmap.arguments import argument, read_boolean, read_id, read_string, write_moment
 from sora.protocols.jmap.errors import invalid_arguments

@@ -9,8 +9,8 @@ from typing import Any, Final
 import attrs
 
 from sora.core.ids import AccountId
-from sora.core.quota import QuotaUsage
-from sora.core.text import fold_letters
+from sora.core.language.text import fold_letters
+from sora.core.mailbox.quota import QuotaUsage
 from sora.mail.emails.account_view import AccountView
 from sora.mail.quota import QuotaUseCases
 from sora.protocols.jmap.arguments import read_string

@@ -7,7 +7,7 @@ from typing import Any
 import attrs
 
 from sora.core.errors import SoraError
-from sora.core.text import fold_letters
+from sora.core.language.text import fold_letters
 from sora.mail.filtering.compiled_scripts import NAME_MAX, validate_script_name
 from sora.protocols.jmap.arguments import argument, read_boolean, read_id, read_reference, read_string
 from sora.protocols.jmap.errors import SetError, invalid_properties

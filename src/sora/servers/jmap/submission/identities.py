@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import attrs
 
-from sora.core.address import ADDRESS_MAX, parse_recipient
+from sora.core.addressing.address import ADDRESS_MAX, parse_recipient
 from sora.core.errors import AddressInvalid
 from sora.core.limits import JMAP_IDENTITIES_MAX, JMAP_IDENTITIES_SIZE_MAX, JMAP_SIGNATURE_MAX
 from sora.mail.address_directory import find_own_addresses

@@ -11,7 +11,7 @@ from typing import Any, Final
 import attrs
 
 from sora.core import limits
-from sora.core.address import CATCH_ALL, write_envelope_address
+from sora.core.addressing.address import CATCH_ALL, write_envelope_address
 from sora.core.errors import AddressInvalid, LimitReached, SoraError
 from sora.mail.filtering.automatic_messages import RETURNED_MESSAGE_MAX, write_receipt, write_typed_address
 from sora.mail.filtering.script_facts import make_remembered_key

@@ -11,7 +11,7 @@ import attrs
 from twisted.logger import Logger
 
 from sora.core import limits
-from sora.core.address import CATCH_ALL, parse_recipient, write_envelope_address
+from sora.core.addressing.address import CATCH_ALL, parse_recipient, write_envelope_address
 from sora.core.errors import (
     AddressInvalid,
     CommitUnknown,

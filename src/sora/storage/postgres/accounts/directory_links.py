@@ -10,10 +10,10 @@ import attrs
 import psycopg2
 
 from sora.aio import returns_deferred
-from sora.core.account_states import AccountKind
+from sora.core.accounts.account_states import AccountKind
+from sora.core.accounts.password_marker import MARKER_PREFIX
 from sora.core.errors import AccountExists
 from sora.core.ids import AccountId, PermanentId
-from sora.core.password_marker import MARKER_PREFIX
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.directory_links import (
     AppliedValues,

@@ -5,8 +5,8 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 
 from sora.aio import returns_deferred
-from sora.core.events import EVERYONE_FEED_ID
 from sora.core.ids import PermanentId
+from sora.core.processes.events import EVERYONE_FEED_ID
 from sora.storage.interfaces.domains import AccountCounts, DomainOwner, OrganisationRow
 from sora.storage.postgres.answer_cache import AnswerCache
 from sora.storage.postgres.audit_trail import PostgresAuditTrail

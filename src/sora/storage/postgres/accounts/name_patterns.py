@@ -11,7 +11,7 @@ from collections import defaultdict
 from functools import cache
 from typing import Final
 
-from sora.core.text import UNSPACED, fold_letters
+from sora.core.language.text import UNSPACED, fold_letters
 
 WRITTEN_NAME: Final = """lower(substr(split_part(identity, '", "reply_to"', 1), 11) COLLATE "C")"""
 """The SQL for the text that the patterns are matched with, from a row of `addresses`."""

@@ -6,9 +6,9 @@ from typing import Final
 from twisted.internet.defer import Deferred, succeed
 
 from sora.aio import returns_deferred
-from sora.core.events import get_objects_feed_id
 from sora.core.ids import AccountId
-from sora.core.object_size import measure_objects
+from sora.core.processes.events import get_objects_feed_id
+from sora.core.toolkit.object_size import measure_objects
 from sora.storage.interfaces.object_changes import ObjectChanges
 from sora.storage.postgres.answer_cache import AnswerCache
 from sora.storage.postgres.audit_trail import PostgresAuditTrail

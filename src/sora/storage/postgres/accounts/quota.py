@@ -6,10 +6,10 @@ from typing import Any, Final
 import attrs
 
 from sora.aio import returns_deferred
-from sora.core.account_states import list_stored_states
+from sora.core.accounts.account_states import list_stored_states
 from sora.core.errors import NoSuchAccount
 from sora.core.ids import AccountId, MailboxId
-from sora.core.quota import QuotaLimits, QuotaUsage
+from sora.core.mailbox.quota import QuotaLimits, QuotaUsage
 from sora.storage.interfaces.quotas import QuotaReading
 from sora.storage.postgres.audit_trail import PostgresAuditTrail
 from sora.storage.postgres.connection.database_client import DatabaseClient

@@ -8,10 +8,10 @@ from blake3 import blake3
 
 from sora.aio import returns_deferred
 from sora.core.errors import LimitReached, NoSuchScript, ScriptActive, ScriptExists
-from sora.core.events import get_account_feed_id, get_objects_feed_id
 from sora.core.ids import AccountId, MailboxId
-from sora.core.rights import parse_rights
-from sora.core.value import value
+from sora.core.mailbox.rights import parse_rights
+from sora.core.processes.events import get_account_feed_id, get_objects_feed_id
+from sora.core.toolkit.value import value
 from sora.storage.interfaces.scripts import FilterTarget, ScriptRow
 from sora.storage.postgres.audit_trail import PostgresAuditTrail
 from sora.storage.postgres.connection.batch import RequestBatcher, make_commit_batcher

@@ -6,7 +6,7 @@ from typing import Final
 
 from sora.aio import returns_deferred
 from sora.core import limits
-from sora.core.account_states import list_stored_states
+from sora.core.accounts.account_states import list_stored_states
 from sora.core.ids import AccountId
 from sora.storage.interfaces.sending_rights import SendingRight
 from sora.storage.postgres.connection.statement import SqlStatement

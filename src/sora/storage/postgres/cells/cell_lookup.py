@@ -13,10 +13,10 @@ from typing import Final
 import attrs
 
 from sora.aio import returns_deferred
-from sora.core.address import CATCH_ALL
+from sora.core.addressing.address import CATCH_ALL
 from sora.core.errors import AccountElsewhere, AccountMoved, DatabaseUnavailable, NoSuchAccount, Temporary
 from sora.core.ids import AccountId, MailboxId, PermanentId
-from sora.core.quota import QuotaRoom
+from sora.core.mailbox.quota import QuotaRoom
 from sora.storage.interfaces.accounts import (
     AccountLocation,
     AccountRow,

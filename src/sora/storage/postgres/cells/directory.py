@@ -12,7 +12,7 @@ import psycopg2
 
 from sora.core.errors import AccountExists, DatabaseUnavailable, Impossible, NoSuchCell
 from sora.core.ids import PermanentId
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.quota import QuotaLimits
 from sora.storage.interfaces.accounts import AccountLocation
 from sora.storage.interfaces.cells import (
     ACCOUNT_ROUTE_PREFIX,

@@ -13,10 +13,10 @@ from itertools import batched
 from typing import Final
 
 from sora.aio import returns_deferred
-from sora.core.address import find_released_address
+from sora.core.addressing.address import find_released_address
 from sora.core.errors import AccountExists, Impossible, SoraError, Temporary
 from sora.core.ids import AccountId, PermanentId
-from sora.core.quota import QuotaLimits, QuotaUsage
+from sora.core.mailbox.quota import QuotaLimits, QuotaUsage
 from sora.storage.interfaces.accounts import AccountChangeScope, AccountStatus, LoginAccount
 from sora.storage.interfaces.authors import CredentialAuthor
 from sora.storage.interfaces.model import NewMailbox

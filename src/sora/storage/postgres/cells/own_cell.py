@@ -9,8 +9,8 @@ import psycopg2
 from sora.aio import Reactor
 from sora.core.errors import Impossible
 from sora.core.ids import ID_RANGE_BITS, PermanentId
-from sora.core.quota import QuotaLimits
-from sora.core.value import value
+from sora.core.mailbox.quota import QuotaLimits
+from sora.core.toolkit.value import value
 from sora.storage.interfaces.accounts import LoginAccount
 from sora.storage.interfaces.cells import CellAccount, CellConflicts, CellDirectory, CellRow, DomainShare
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME

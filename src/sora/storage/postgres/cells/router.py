@@ -14,10 +14,10 @@ from twisted.logger import Logger
 
 from sora import aio
 from sora.config.cells import CellsSection
-from sora.core.address import ADDRESS_MAX, DOMAIN_MAX
-from sora.core.bounded_cache import BoundedCache
+from sora.core.addressing.address import ADDRESS_MAX, DOMAIN_MAX
 from sora.core.errors import DatabaseUnavailable, SoraError
 from sora.core.ids import PermanentId
+from sora.core.toolkit.bounded_cache import BoundedCache
 from sora.storage.interfaces.cells import DEFAULT_ROUTE, CellDirectory, DomainPlacement, name_account_route
 from sora.storage.postgres.connection.batch import RequestBatcher
 

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import pairwise, starmap
 from typing import Any, Final
 
-from sora.core.uidset import find_runs
+from sora.core.mailbox.uidset import find_runs
 
 _PARAMETER: Final = re.compile(r"%\((\w+)\)s|%%")
 _CALL: Final = re.compile(r"\s*SELECT [^()]* FROM (\w+)\(")

@@ -20,8 +20,8 @@ from twisted.python.failure import Failure
 
 from sora.aio import Reactor
 from sora.core.errors import DatabaseUnavailable
-from sora.core.events import FeedEvent, MailboxChanged
 from sora.core.ids import MailboxId
+from sora.core.processes.events import FeedEvent, MailboxChanged
 from sora.storage.postgres.connection.adapter import DatabaseConnection, Rows
 from sora.storage.postgres.connection.change_page import ChangePage
 from sora.storage.postgres.connection.opening import ConnectionOpener

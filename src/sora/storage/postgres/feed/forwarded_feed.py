@@ -7,8 +7,8 @@ import time
 from collections import Counter
 from collections.abc import Callable, Hashable
 
-from sora.core.events import FeedUrgency
 from sora.core.ids import MailboxId
+from sora.core.processes.events import FeedUrgency
 from sora.storage.postgres.connection.change_page import ChangePage, get_entry_index
 from sora.storage.postgres.feed.listeners import FeedListeners, Listener
 from sora.storage.postgres.feed.notices import parse_notices

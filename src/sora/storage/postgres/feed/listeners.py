@@ -6,8 +6,8 @@ from typing import Final
 
 from twisted.logger import Logger
 
-from sora.core.events import FeedEvent, FeedLost, FeedUrgency, is_message_change
 from sora.core.ids import MailboxId
+from sora.core.processes.events import FeedEvent, FeedLost, FeedUrgency, is_message_change
 from sora.storage.postgres.feed.notices import decode_notice
 
 Listener = Callable[[FeedEvent], None]

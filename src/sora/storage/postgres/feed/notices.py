@@ -8,7 +8,8 @@ from collections.abc import Sequence
 from enum import IntEnum
 from typing import Final
 
-from sora.core.events import (
+from sora.core.ids import AccountId, MailboxId, ModSeq
+from sora.core.processes.events import (
     EVERYONE_FEED_ID,
     OBJECTS_FEED_OFFSET,
     OUTGOING_QUEUE,
@@ -33,7 +34,6 @@ from sora.core.events import (
     SignInsEnded,
     SwitchesChanged,
 )
-from sora.core.ids import AccountId, MailboxId, ModSeq
 
 _LEFT_CELL: Final = 1
 """Stands for the generation if sign-ins end because of a move. Real generations are greater."""

@@ -9,7 +9,7 @@ from functools import cache
 from typing import Any, Final, NamedTuple
 
 from sora.aio import returns_deferred
-from sora.core.address import decode_domain_part, normalize_domain_name
+from sora.core.addressing.address import decode_domain_part, normalize_domain_name
 from sora.core.errors import AddressInvalid
 from sora.core.ids import AccountId, BodyId, MailboxId
 from sora.storage.interfaces.deliveries import (

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from sora.core import limits
 from sora.core.errors import CommitUnknown, LimitReached, NoSuchMailbox, OverQuota, SoraError, UidsExhausted
 from sora.core.ids import BodyId, MailboxId, ModSeq, Uid
-from sora.core.quota import QuotaFillChange
+from sora.core.mailbox.quota import QuotaFillChange
 from sora.storage.interfaces.model import (
     BodyRef,
     InsertedMessage,

@@ -15,7 +15,7 @@ from typing import Any, Final, cast
 from sora.aio import returns_deferred, sleep
 from sora.core.errors import Corrupt
 from sora.core.ids import MailboxId
-from sora.core.value import value
+from sora.core.toolkit.value import value
 from sora.storage.interfaces.model import FetchWant, ListedMessages, LocatedMessages
 from sora.storage.interfaces.texts import BodySummary
 from sora.storage.postgres.connection.binary import OctetStatement

@@ -11,10 +11,10 @@ import attrs
 import psycopg2
 
 from sora.aio import returns_deferred
-from sora.core.account_states import list_stored_states
-from sora.core.events import get_objects_feed_id
+from sora.core.accounts.account_states import list_stored_states
+from sora.core.accounts.organisation_states import format_states
 from sora.core.ids import AccountId, EmailId, MailboxId, ModSeq, ThreadId
-from sora.core.organisation_states import format_states
+from sora.core.processes.events import get_objects_feed_id
 from sora.storage.interfaces.model import TransferResult
 from sora.storage.interfaces.outbox import NewOutgoing
 from sora.storage.interfaces.submissions import (

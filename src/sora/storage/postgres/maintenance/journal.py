@@ -22,8 +22,8 @@ import attrs
 
 from sora.aio import returns_deferred
 from sora.core.errors import Temporary
-from sora.core.events import EVERYONE_FEED_ID
 from sora.core.ids import AccountId, PermanentId
+from sora.core.processes.events import EVERYONE_FEED_ID
 from sora.storage.interfaces.holds import JournalHold
 from sora.storage.interfaces.journal import JournalRecord
 from sora.storage.postgres.connection.own_schema import OWN_SCHEMA

@@ -6,7 +6,7 @@ from typing import Any, Final
 import attrs
 
 from sora.core.ids import PermanentId
-from sora.core.value import value
+from sora.core.toolkit.value import value
 from sora.storage.interfaces.cells import CellDirectory, name_move, read_copy_time
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
 from sora.storage.postgres.connection.database_client import DatabaseClient

@@ -13,7 +13,7 @@ from importlib import resources
 from itertools import zip_longest
 from typing import Any, Final
 
-from sora.core.value import value
+from sora.core.toolkit.value import value
 from sora.storage.postgres.connection.own_schema import OWN_SCHEMA
 
 _BEGIN: Final = re.compile(r"^CREATE (?:OR REPLACE )?FUNCTION (\w+)", re.MULTILINE)

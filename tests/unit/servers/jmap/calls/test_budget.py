@@ -8,11 +8,11 @@ from twisted.internet.task import Clock
 from twisted.trial import unittest
 
 from sora import aio
-from sora.core import sliced_work
 from sora.core.errors import ObjectStoreUnavailable
 from sora.core.limits import JMAP_OBJECT_VALUES_MAX, JMAP_STATE_RANGES_MAX, TURN_TIME_MAX, UPLOADED_BLOB_SIZE_MIN
 from sora.core.mailbox.version import ID_MAX, KnownRange
-from sora.core.sliced_work import SLICE_SIZE
+from sora.core.toolkit import sliced_work
+from sora.core.toolkit.sliced_work import SLICE_SIZE
 from sora.mail.emails.email_list import EmailList
 from sora.mail.storing.uploaded_blobs import BlobKeeper
 from sora.protocols.jmap.limits import JmapLimits

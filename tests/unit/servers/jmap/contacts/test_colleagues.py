@@ -3,7 +3,7 @@
 import attrs
 
 from sora.config.sharing import AddressSuggestionsSection
-from sora.core.account_states import AccountKind
+from sora.core.accounts.account_states import AccountKind
 from sora.core.ids import AccountId
 from sora.servers.jmap.calls.context import ACCOUNT
 from sora.storage.interfaces.accounts import AccountStatus

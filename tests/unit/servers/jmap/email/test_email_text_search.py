@@ -7,7 +7,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.error import ConnectionDone
 from twisted.python.failure import Failure
 
-from sora.core.flags import DELETED, FlagChangeMode
+from sora.core.mailbox.flags import DELETED, FlagChangeMode
 from sora.storage.interfaces.model import FlagChange
 from tests.unit.servers.jmap.jmap_case import CORE, MAIL, JmapTestCase, basic
 from tests.unit.servers.user_api.moved_message import move_before_search

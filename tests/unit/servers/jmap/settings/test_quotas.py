@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from sora.core.quota import QuotaLimits
+from sora.core.mailbox.quota import QuotaLimits
 from tests.unit.servers.jmap.jmap_case import CORE, RAW, JmapTestCase
 from tests.unit.servers.jmap.push.push_clients import Listener
 from tests.unit.servers.user_api.user_api_case import ANN

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from sora.core.account_states import AccountKind
+from sora.core.accounts.account_states import AccountKind
 from sora.storage.interfaces.identities import IdentitySettings, make_address_id
 from tests.unit.servers.jmap.jmap_case import JmapTestCase
 from tests.unit.servers.user_api.user_api_case import ANN, BOB

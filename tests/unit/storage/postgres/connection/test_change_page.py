@@ -9,7 +9,7 @@ from twisted.internet.task import Clock
 from twisted.python.failure import Failure
 from twisted.trial import unittest
 
-from sora.core.events import FeedLost
+from sora.core.processes.events import FeedLost
 from sora.storage.postgres.answer_cache import AnswerCache
 from sora.storage.postgres.connection.change_page import ENTRIES, ChangePage, create_page
 from sora.storage.postgres.connection.database_client import DatabaseClient

@@ -2,8 +2,8 @@
 
 from twisted.trial import unittest
 
-from sora.core.events import AccountChanged, FeedLost, FeedUrgency, MailboxChanged, MailboxInvalidated
 from sora.core.ids import MailboxId
+from sora.core.processes.events import AccountChanged, FeedLost, FeedUrgency, MailboxChanged, MailboxInvalidated
 from sora.storage.postgres.feed.listeners import FeedListeners
 
 

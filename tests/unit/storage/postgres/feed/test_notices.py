@@ -3,7 +3,7 @@
 from twisted.internet.task import Clock
 from twisted.trial import unittest
 
-from sora.core.events import (
+from sora.core.processes.events import (
     AccountChanged,
     AccountLeftCell,
     BackendChanged,

@@ -5,11 +5,11 @@ from typing import Any
 from twisted.internet.defer import fail
 from twisted.trial import unittest
 
-from sora.core import criteria as keys
 from sora.core.errors import Busy, LimitReached
 from sora.core.ids import MailboxId, Uid
-from sora.core.ordering import SortKey
-from sora.core.uidset import UidSet
+from sora.core.mailbox.uidset import UidSet
+from sora.core.search import criteria as keys
+from sora.core.search.ordering import SortKey
 from sora.storage.postgres.mail import search
 from sora.storage.postgres.mail.search_columns import SearchColumnReader
 from sora.storage.postgres.sql_store import StoragePolicy

@@ -1,0 +1,1 @@
+"""Reads the files from which accounts are imported."""

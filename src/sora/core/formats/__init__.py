@@ -1,0 +1,1 @@
+"""Reads and writes general formats: text files, tables, JSON, sizes and durations."""

@@ -1,0 +1,1 @@
+"""The text of messages as people read it: its foldings, words, stems and languages."""

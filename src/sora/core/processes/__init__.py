@@ -1,0 +1,1 @@
+"""What processes and nodes tell each other: events, requests and readiness."""

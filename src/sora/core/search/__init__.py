@@ -1,0 +1,1 @@
+"""Search criteria, sort keys, and the signatures that exclude most messages from a search."""

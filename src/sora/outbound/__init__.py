@@ -1,1 +1,0 @@
-"""Connections to other servers: the client side of TLS, and requests by HTTP."""
