@@ -15,7 +15,7 @@ DELIVERED = 120
 
 # Covers P4 of docs/develop/test-cases.md.
 class BytesTests(unittest.TestCase):
-    """Over transports in memory; `tests.integration.servers.test_case_bytes` does the same over TCP."""
+    """Over transports in memory; `tests.integration.servers.test_bytes` does the same over TCP."""
 
     async def start_server(self) -> MemoryDialogServer:
         """Return a server with one account."""

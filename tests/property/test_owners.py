@@ -11,8 +11,8 @@ import attrs
 
 from sora.mail.address_directory import find_own_addresses
 from tests.support.long import long_test
+from tests.unit.administration.operations.organisation_case import PeopleTestCase
 from tests.unit.mail.delivery.forwarding_case import ForwardingCase
-from tests.unit.servers.admin_api.organisation_case import PeopleTestCase
 
 STEPS = 80
 RECEIVERS = """

@@ -33,7 +33,7 @@ NOT_STEPS = {
     "sets a host up or probes it; tests/documentation runs it with Postfix": (
         "quickstart; dkim activate; dkim prepare; domains remove"
     ),
-    "changes the schema, which is always the newest here; tests/faults/test_case_migration.py has upgrades": (
+    "changes the schema, which is always the newest here; tests/faults/test_migration.py has upgrades": (
         "migrate force; migrate up"
     ),
     "routes connections among several nodes of a cell, and a cell has one node here": (
@@ -86,7 +86,7 @@ NOT_STEPS = {
     "ends ways out that the model does not have; test_securing.py sets each of them on a real server": (
         "accounts end-access; accounts secure; POST /accounts/{email}/access/end; POST /accounts/{email}/secure"
     ),
-    "applies rules and removals that the model does not have; test_duties.py runs each on a real server": (
+    "applies rules and removals that the model does not have; test_domain_in_two_cells.py runs each on a real server": (
         "accounts auto-reply; accounts set-name; forwards allow-outside; forwards end-outside; "
         "forwards forbid-outside; messages remove; messages undo-removal; senders block; senders unblock; "
         "POST /messages/remove; POST /removals/{id}/undo; PATCH /domains/{domain}/blocked-senders; "

@@ -1,6 +1,6 @@
 """Sends honest and forged mail on a host that quickstart has set up, and prints what became of each message.
 
-`tests/faults/test_case_forgery.py` runs it there. Ann and Boss of example.org have the same password; Ann has
+`tests/faults/test_forgery.py` runs it there. Ann and Boss of example.org have the same password; Ann has
 the alias info@example.net, and a script that answers and redirects messages with certain subjects.
 """
 

@@ -13,7 +13,7 @@ from sora.core.mailbox.flags import FlagChangeMode
 from sora.storage.interfaces.api_keys import ApiKeyAccess
 from sora.storage.interfaces.model import FetchWant, FlagChange
 from tests.contract.mail import make_parsed_message, message
-from tests.unit.servers.admin_api.removal_case import ANN, BOB, BOSS, TEAM, USER, ZOE, RemovalCase
+from tests.unit.administration.operations.removal_case import ANN, BOB, BOSS, TEAM, USER, ZOE, RemovalCase
 
 DAY = 86_400
 SHOP = "shop@firm.example"

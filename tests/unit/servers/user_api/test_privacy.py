@@ -5,8 +5,8 @@ from urllib.parse import quote
 
 from sora.rest.operation import Operation, ValuePlace, find_values
 from sora.servers.user_api.table import OPERATIONS
+from tests.unit.administration.operations.sample_calls import make_value
 from tests.unit.servers.admin_api.api_case import parse_responses, request
-from tests.unit.servers.admin_api.sample_calls import make_value
 from tests.unit.servers.user_api.user_api_case import BOB, SHARED, UserApiTestCase
 
 ENDING = frozenset({"logout", "end_session", "listen"})

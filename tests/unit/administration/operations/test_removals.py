@@ -12,7 +12,7 @@ from sora.migration.maildir.held_mail import list_held_mailboxes
 from sora.storage.interfaces.audit_trail import AuditQuery
 from sora.storage.interfaces.model import FlagChange, NewMailbox
 from sora.storage.interfaces.recovery import ExpungedChoice
-from tests.unit.servers.admin_api.removal_case import (
+from tests.unit.administration.operations.removal_case import (
     ANN,
     BOB,
     BOSS,

@@ -3,7 +3,7 @@
 from typing import Any
 
 from sora.storage.interfaces.outbox import NewOutgoing, OutgoingReason
-from tests.unit.servers.admin_api.organisation_case import PeopleTestCase
+from tests.unit.administration.operations.organisation_case import PeopleTestCase
 
 BOB, ANN, BOSS = "bob@one.example", "ann@one.example", "boss@one.example"
 THIEF = "thief@elsewhere.example"

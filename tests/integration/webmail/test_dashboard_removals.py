@@ -1,4 +1,4 @@
-"""An administrator's frequent duties on the admin page, in a browser."""
+"""Removals, blocked senders and the ban of forwards on the admin page, in a browser."""
 
 from tests.integration.serving import ANNA
 from tests.integration.webmail.admin_page_user import AdminPageTests, AdminPageUser
@@ -8,7 +8,7 @@ BEA, TEAM, PARTNER = "bea@example.org", "sales@example.org", "billing@partner.ex
 
 
 @long_test
-class DutyPageTests(AdminPageTests):
+class RemovalPageTests(AdminPageTests):
     def open_page(self, user: AdminPageUser, place: str) -> None:
         user.manage("PUT", f"/administrators/{ANNA}", {"domains": ["example.org"]})
         user.manage("POST", "/accounts", {"email": BEA})

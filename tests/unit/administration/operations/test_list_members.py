@@ -3,7 +3,7 @@
 from typing import Any
 from urllib.parse import unquote
 
-from tests.unit.servers.admin_api.organisation_case import PeopleTestCase
+from tests.unit.administration.operations.organisation_case import PeopleTestCase
 
 ANN, BOB, HELP = "ann@firm.example", "bob@firm.example", "help@firm.example"
 CY, KIM = "cy@shop.example", "kim@third.example"

@@ -6,7 +6,7 @@ from urllib.parse import quote
 from sora.administration.caller import EnabledFeatures
 from sora.mail.delivery.delivery_tracer import DeliveryTracer
 from sora.storage.interfaces.model import Actor
-from tests.unit.servers.admin_api.organisation_case import PeopleTestCase
+from tests.unit.administration.operations.organisation_case import PeopleTestCase
 
 ANN, BOB, BOSS, TEAM = (f"{name}@firm.example" for name in ("ann", "bob", "boss", "sales"))
 LINKED, ZOE = "lin@linked.example", "zoe@other.example"

@@ -12,7 +12,7 @@ from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.deliveries import NO_ACCOUNT, Delivery, DeliveryFate
 from sora.storage.interfaces.model import Actor
 from sora.storage.interfaces.submissions import SenderInactive
-from tests.unit.servers.admin_api.organisation_case import ANN, BOB, FIRM, ZOE, OrganisationCase
+from tests.unit.administration.operations.organisation_case import ANN, BOB, FIRM, ZOE, OrganisationCase
 
 
 class OrganisationStateTests(OrganisationCase):

@@ -1,60 +1,19 @@
-"""The calls behind the admin page's forms: a group's members, the import of accounts, and the state of domains."""
+"""Tests of the check of a domain's DNS records."""
 
 from twisted.internet.defer import succeed
 
-from sora.auth.new_password import PasswordHasher
 from sora.net.dns_client import DnsUnavailable
 from tests.unit.servers.admin_api.api_case import ApiTestCase
 
 ANN, BEN, STRANGER = "ann@example.org", "ben@example.org", "zoe@example.net"
-GROUP = "/groups/sales@example.org"
 MX_ADDRESS = {("mx.example.org", "A"): ["192.0.2.1"]}
 
 
-class FormCallTests(ApiTestCase):
+class DnsCheckTests(ApiTestCase):
     def setUp(self) -> None:
         super().setUp()
         for address in (ANN, BEN, STRANGER):
             self.call_ok("POST", "/accounts", {"email": address})
-
-    def test_group_with_a_refused_member_is_not_created(self) -> None:
-        self.refused(404, "PUT", GROUP, {"members": [ANN, "typo@example.org"]})
-        self.refused(404, "PATCH", GROUP, {"added_members": [ANN]})
-        self.assertEqual(self.call_ok("GET", "/groups")["groups"], [])
-
-    def test_member_is_replaced_only_if_the_new_one_is_accepted(self) -> None:
-        self.call_ok("PUT", GROUP, {"members": [ANN]})
-        for wrong in ("typo@example.org", STRANGER):
-            problem = self.refused(404, "PATCH", GROUP, {"removed_members": [ANN], "added_members": [BEN, wrong]})
-            self.assertIn(wrong, problem["detail"])
-            self.assertEqual(self.call_ok("GET", "/groups")["groups"][0]["members"], [ANN])
-        saved = self.call_ok("PATCH", GROUP, {"removed_members": [ANN], "added_members": [BEN]})
-        self.assertEqual(saved["members"], [BEN])
-
-    def test_key_of_a_domain_adds_only_members_that_it_may_change(self) -> None:
-        key = self.key("tenant", domain="example.org")
-        self.call_ok("PUT", f"/administrators/{BEN}", {"everything": True})
-        self.call_ok("PUT", GROUP, {"members": [ANN]}, key=key)
-        for address in (BEN, STRANGER):
-            self.refused(403, "PATCH", GROUP, {"added_members": [address]}, key=key)
-
-    def test_table_warns_of_taken_addresses_new_domains_and_short_passwords(self) -> None:
-        self.change_services(hashing=PasswordHasher(4, None, 12))
-        self.call_ok("POST", "/accounts", {"email": "*@example.org"})
-        self.call_ok("DELETE", f"/accounts/{BEN}")
-        table = f"email,password\n{ANN},\ncy@exmaple.org,\ndi@example.org,short\ned@example.org,\n{BEN},\n"
-        warnings = self.call_ok("POST", "/account-tables", {"table": table})["warnings"]
-        self.assertEqual([one["line"] for one in warnings], [2, 3, 4, 6])
-
-    def test_table_warns_of_a_password_that_is_allowed_but_shorter_than_forms_demand(self) -> None:
-        table = "email,password\ndi@example.org,abc\ned@example.org,8 signs.\n"
-        answer = self.call_ok("POST", "/account-tables", {"table": table})
-        self.assertEqual((len(answer["accounts"]), [one["line"] for one in answer["warnings"]]), (2, [2]))
-
-    def test_table_does_not_tell_which_accounts_another_domain_has(self) -> None:
-        table, key = f"email\n{STRANGER}\nnobody@example.net\n", self.key("tenant", domain="example.org")
-        warnings = self.call_ok("POST", "/account-tables", {"table": table}, key=key)["warnings"]
-        self.assertEqual([one["reason"] for one in warnings], ["you do not administer example.net"] * 2)
 
     def test_dns_check_compares_each_record_with_the_published_ones(self) -> None:
         zone = {"MX": ["5 mx.example.org"], "TXT": ["verification=1", "v=spf1 mx ~all"]}

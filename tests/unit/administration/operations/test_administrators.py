@@ -2,9 +2,9 @@
 
 from sora.administration.operations.table import OPERATIONS
 from sora.rest.operation import find_values
+from tests.unit.administration.operations.organisation_case import PeopleTestCase
+from tests.unit.administration.operations.sample_calls import VALUES, make_call
 from tests.unit.servers.admin_api.api_case import ApiTestCase
-from tests.unit.servers.admin_api.organisation_case import PeopleTestCase
-from tests.unit.servers.admin_api.sample_calls import VALUES, make_call
 
 BOSS, BOB = "boss@two.example", "bob@two.example"
 SUMMARIES = {"get_account", "get_address", "has_account", "get_quota"}

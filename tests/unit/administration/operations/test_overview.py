@@ -5,7 +5,7 @@ from typing import Any
 
 from sora.administration.operations import overview
 from sora.storage.interfaces.second_factors import FactorKind, NewFactor
-from tests.unit.servers.admin_api.access_case import ANN, BOB, BOSS, REDIRECT, THIEF, AccessCase
+from tests.unit.administration.operations.access_case import ANN, BOB, BOSS, REDIRECT, THIEF, AccessCase
 
 
 class OverviewTests(AccessCase):

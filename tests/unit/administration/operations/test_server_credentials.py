@@ -5,7 +5,7 @@ from typing import Any
 from urllib.parse import unquote
 
 from sora.administration.caller import EnabledFeatures
-from tests.unit.servers.admin_api.access_case import ANN, BOB, BOSS, AccessCase
+from tests.unit.administration.operations.access_case import ANN, BOB, BOSS, AccessCase
 
 HOOK = {"url": "http://127.0.0.1:9/events"}
 SECURE = f"/accounts/{BOB}/secure"

@@ -6,7 +6,7 @@ from sora.config.load import parse_configuration
 from sora.core.errors import ConfigurationInvalid
 from sora.mail.outgoing_gate import SEND_AS_ACTION
 from sora.storage.interfaces.audit_trail import AuditEvent
-from tests.unit.servers.admin_api.organisation_case import ANN, BOB, ZOE, OrganisationCase
+from tests.unit.administration.operations.organisation_case import ANN, BOB, ZOE, OrganisationCase
 
 NEW_PASSWORD = {"password": "a new long password"}
 

@@ -19,7 +19,7 @@ USING: Final = [f"urn:ietf:params:jmap:{name}" for name in ("core", "mail", "sub
 
 
 @long_test
-class DutyTests(OperatedCase):
+class DomainInTwoCellsTests(OperatedCase):
     """Ann and the team stay in the first cell. Bob and Carl move to the second one."""
 
     def setUp(self) -> None:

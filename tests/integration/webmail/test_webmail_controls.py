@@ -1,4 +1,4 @@
-"""Small things of daily work in the webmail: keys, marks, and buttons for fingers."""
+"""The webmail's controls: keys, marks, and buttons for fingers."""
 
 from tests.integration.serving import ANNA, PASSWORD
 from tests.integration.webmail.folder_case import REPLY, FolderTests
@@ -17,7 +17,7 @@ TOO_SMALL = """[...document.querySelectorAll(".quiet, .chip > button")].filter((
 
 
 @long_test
-class SmallThingTests(FolderTests):
+class WebmailControlTests(FolderTests):
     async def test_message_that_was_marked_as_unread_stays_so_after_a_reload_until_it_is_opened_again(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.append("INBOX", make_message("Plan", more=ONE + ATTACHED))

@@ -1,6 +1,6 @@
 """Tests of the list members that a domain's key names by an alias of its domain."""
 
-from tests.unit.servers.admin_api.organisation_case import BOB, OrganisationCase
+from tests.unit.administration.operations.organisation_case import BOB, OrganisationCase
 
 
 class AliasDomainMemberTests(OrganisationCase):

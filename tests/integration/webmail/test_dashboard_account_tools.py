@@ -8,7 +8,7 @@ BEA = "bea@example.org"
 
 
 @long_test
-class SupportPageTests(AdminPageTests):
+class AccountToolTests(AdminPageTests):
     def open_account(self, user: AdminPageUser) -> None:
         user.manage("PUT", f"/administrators/{ANNA}", {"everything": True})
         user.manage("POST", "/accounts", {"email": BEA})

@@ -11,7 +11,7 @@ from sora.storage.interfaces.outbox import OutgoingReason
 from sora.storage.interfaces.second_factors import FactorKind, NewFactor
 from sora.storage.interfaces.submissions import SenderInactive
 from sora.storage.interfaces.vacations import VacationRow
-from tests.unit.servers.admin_api.access_case import ANN, BOB, BOSS, REDIRECT, THIEF, AccessCase
+from tests.unit.administration.operations.access_case import ANN, BOB, BOSS, REDIRECT, THIEF, AccessCase
 
 
 class AccessListTests(AccessCase):

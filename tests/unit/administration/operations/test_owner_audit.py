@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from tests.unit.servers.admin_api.organisation_case import ANN, BOB, FIRM, ZOE, OrganisationCase
+from tests.unit.administration.operations.organisation_case import ANN, BOB, FIRM, ZOE, OrganisationCase
 
 MAIL = {"message": "Subject: Wages\n\ntext\n", "recipients": [BOB]}
 

@@ -5,7 +5,7 @@ from urllib.parse import unquote
 
 from sora.mail.delivery.forward_review import ForwardReviewer
 from sora.mail.delivery.forwards import ForwardRules
-from tests.unit.servers.admin_api.organisation_case import ANN, FIRM, ZOE, OrganisationCase
+from tests.unit.administration.operations.organisation_case import ANN, FIRM, ZOE, OrganisationCase
 
 KIM, LIST = "kim@third.example", "all@other.example"
 

@@ -8,9 +8,9 @@ from sora.administration.operations.table import OPERATIONS
 from sora.rest.operation import Operation, find_values
 from sora.storage.interfaces.deliveries import Delivery, DeliveryFate
 from tests.contract.outbox import outgoing
+from tests.unit.administration.operations.organisation_case import PeopleTestCase
+from tests.unit.administration.operations.sample_calls import CREATIONS, VALUES, make_call
 from tests.unit.servers.admin_api.api_case import ApiTestCase, HttpResponse
-from tests.unit.servers.admin_api.organisation_case import PeopleTestCase
-from tests.unit.servers.admin_api.sample_calls import CREATIONS, VALUES, make_call
 
 ACCOUNT_PARAMETERS = ("email", "user_email", "owner", "recipient")
 UNSCOPED_OPERATIONS = frozenset(

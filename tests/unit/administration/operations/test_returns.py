@@ -4,7 +4,7 @@ from typing import Any
 from urllib.parse import unquote
 
 from sora.storage.interfaces.model import NewMailbox
-from tests.unit.servers.admin_api.organisation_case import ANN, BOB, FIRM, OrganisationCase
+from tests.unit.administration.operations.organisation_case import ANN, BOB, FIRM, OrganisationCase
 
 CY, INFO, CREW, DESK = "cy@firm.example", "info@firm.example", "$crew@firm.example", "desk@firm.example"
 
