@@ -95,7 +95,13 @@ class RoundTripTests(StoreTests):
             for time in ("first", "second"):
                 self.assertEqual(await self.trips(operation), 1, f"{name}, {time} time")
 
+    async def prepare_batches(self) -> None:
+        """A connection prepares its first batch in a round trip of its own."""
+        other = await self.store.mailboxes.create(self.account, NewMailbox("Other"))
+        await gather([self.store.messages.insert([new_message(other.id)]) for _ in range(2)])
+
     async def test_simultaneous_deliveries_or_logins_share_one_database_round_trip(self) -> None:
+        await self.prepare_batches()
         insert, login = self.store.messages.insert, self.store.accounts.find_login_account
         self.assertEqual(await self.trips(lambda: gather([insert([new_message(self.inbox)]) for _ in range(32)])), 1)
         self.assertEqual(await self.trips(lambda: gather([login("alice@example.org") for _ in range(32)])), 1)
@@ -116,6 +122,7 @@ class RoundTripTests(StoreTests):
         self.assertEqual((await self.store.mailboxes.find(self.account, "INBOX")).messages, 32)
 
     async def test_batch_of_deliveries_is_split_if_the_total_size_is_too_large(self) -> None:
+        await self.prepare_batches()
         body = new_body(message("large", text="x" * 1_500_000))
         insert = self.store.messages.insert
         trips = await self.trips(lambda: gather([insert([new_message(self.inbox, body=body)]) for _ in range(4)]))
