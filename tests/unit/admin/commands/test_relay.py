@@ -26,18 +26,19 @@ class RelayTests(CliTestCase):
         return self.run_ok("relay", *arguments, "-c", str(self.config))
 
     def test_cli_lists_and_counts_the_messages_in_the_relay_queue(self) -> None:
-        lines = [line.split() for line in self.relay("list").splitlines()]
+        heads, *lines = (line.split() for line in self.relay("list").splitlines())
+        self.assertEqual(heads[:2], ["id", "state"])
         self.assertEqual([line[:3] for line in lines], [["1", "pending", "redirect"], ["2", "failed", "redirect"]])
         self.assertEqual(lines[1][-2:], ["550", "no"])
         rows = json.loads(self.relay("list", "--json", "--status", "failed"))
         self.assertEqual([(row["recipient"], row["error"]) for row in rows], [("c@example.net", "550 no")])
         self.assertEqual(json.loads(self.relay("stats", "--json"))["failed"], 1)
 
-    def test_cli_shows_the_outgoing_queue_with_column_headings_if_stdout_is_a_terminal(self) -> None:
+    def test_cli_shows_the_outgoing_queue_with_its_destinations_if_stdout_is_a_terminal(self) -> None:
         outbox = self.storage.store.outbox
         self.successResultOf(outbox.record_relay_state("connection refused", 60.0))
         self.successResultOf(outbox.postpone(1, "451 later", 0.0, pauses=(0.0,)))
-        self.assertNotIn("last answer", self.relay("list"))
+        self.assertNotIn("destination", self.relay("list"))
         self.patch(testing._NamedTextIOWrapper, "isatty", lambda _: True)
         messages, destinations = self.relay("list").split("\n\n")
         self.assertEqual(messages.split()[:2], ["id", "state"])
@@ -66,7 +67,7 @@ class RelayTests(CliTestCase):
             result = self.admin("relay", command, "8", "9", "-c", str(self.config))
             self.assertEqual(result.exit_code, 1, command)
             self.assertIn("there is no message 9 in the queue", result.stderr)
-        self.assertEqual(len(self.relay("list").splitlines()), 2)
+        self.assertEqual(len(self.relay("list").splitlines()), 3)
 
 
 @long_test

@@ -7,7 +7,7 @@ from twisted.trial import unittest
 
 from sora.core.accounts.account_states import STATE_RULES, AccountKind, AccountState, StateRules, derive_state
 
-MANUAL = Path(__file__).parents[3] / "docs/operate/accounts.md"
+MANUAL = Path(__file__).parents[4] / "docs/operate/accounts.md"
 ROWS = {
     "signs_in": "somebody can sign in",
     "takes_mail": "new mail is accepted",
