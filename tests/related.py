@@ -47,6 +47,7 @@ _ACTIVITY: Final = "tests.integration.processes.test_client_activity"
 FILE_SUITES: Final = {
     "sora.administration.operations.connections": (_ACTIVITY,),
     "sora.administration.operations.debugging": (_ACTIVITY,),
+    "sora.core.processes.client_activity": (_ACTIVITY,),
     "sora.observe.command_log": (_ACTIVITY,),
     "sora.observe.tally": (_ACTIVITY,),
     "sora.servers.imap.command_subject": (_ACTIVITY,),

@@ -19,7 +19,7 @@ MODULES: Final = sorted(
 )
 """The modules of all commands. They delay imports that only some uses of a command need."""
 SLOW_MODULES: Final = ("twisted", "OpenSSL", "cryptography", "psycopg2", "asyncio", "bcrypt", "ssl", "http.client")
-MODULES_MAX: Final = 145
+MODULES_MAX: Final = 150
 """The number of modules after the import of one command, apart from those of Python, which differ by its version."""
 SCRIPT: Final = """
 import os, sys

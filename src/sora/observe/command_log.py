@@ -11,12 +11,12 @@ from collections.abc import Hashable, Iterable, Mapping
 from contextvars import Context
 from datetime import UTC, datetime
 from itertools import islice
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
-import attrs
 from twisted.logger import Logger
 
 from sora.core.limits import DEBUG_TIME_MAX
+from sora.core.processes.client_activity import ClientCommand
 from sora.core.processes.process_requests import CommandLines
 from sora.observe.tally import ClientTally, TalliedClient
 
@@ -41,37 +41,6 @@ def format_subject(**parts: str | Iterable[str]) -> str:
         if text := text[:_PART_MAX] + "…" * is_cut:
             written.append(f"{name}={text!r}" if isinstance(value, str) else f"{name}={text}")
     return " ".join(written)
-
-
-@attrs.frozen
-class ClientCommand:
-    """A command of a client, or a method call."""
-
-    at: datetime
-    """When it ended."""
-    protocol: str
-    session: str
-    peer: str
-    command: str
-    subject: str
-    """Its mailbox, messages and flags, for people to read."""
-    status: str
-    """With the response code."""
-    seconds: float
-    is_last: bool
-    """Whether a limit is reached, so that further commands are left out for up to a minute."""
-    client: str
-    """The name that the client had given by then."""
-
-    def to_line(self, number: int) -> dict[str, Any]:
-        """Return the form in which the command travels between processes."""
-        return attrs.asdict(self) | {"at": self.at.timestamp(), "number": number}
-
-    @classmethod
-    def from_line(cls, line: Mapping[str, Any]) -> ClientCommand:
-        """Return the command of a line. One from the previous release lacks `client`."""
-        fields = {name: line.get(name, "") for name in attrs.fields_dict(cls)}
-        return cls(**fields | {"at": datetime.fromtimestamp(line["at"], UTC)})
 
 
 class _KeptCommand(NamedTuple):

@@ -8,9 +8,9 @@ from contextvars import Context
 from time import perf_counter
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-import attrs
 from twisted.logger import Logger
 
+from sora.core.processes.client_activity import ListedTally
 from sora.observe import log as server_log
 
 if TYPE_CHECKING:
@@ -28,31 +28,6 @@ _MARKS_MAX: Final = 6
 _ENDED_PER_TURN: Final = 200
 
 log = Logger()
-
-
-# Between processes it travels as a list, because a message between nodes is small. So add fields only at the end.
-@attrs.frozen
-class ListedTally:
-    """The counts and times of a client's commands since its sign-in."""
-
-    recent_seconds: float
-    """The time of the commands that have ended in the last minute."""
-    recent_commands: int
-    seconds: float
-    """The time of all commands, without IDLE. It includes waiting for the stores and for a slow client."""
-    commands: int
-    refusals: int
-    bodies: int
-    """How often the client has got the body of a message, or a part of it."""
-    received: int
-    """Bytes from the client."""
-    sent: int
-    last_refusal: str
-    """The command, its status and its response code."""
-    client: str
-    """The name that the client has given."""
-    tls: str
-    """The version; `at proxy` if a proxy or web server has that, and empty without TLS."""
 
 
 class TalliedClient(NamedTuple):

@@ -15,7 +15,7 @@ from sora.admin.terminal import format_time, json_option, make_visible, print_li
 from sora.administration.operations.debugging import DebugState, end_debug, get_debug, start_debug
 from sora.core.formats.units import parse_duration
 from sora.core.limits import DEBUG_TIME_MAX
-from sora.observe.command_log import ClientCommand
+from sora.core.processes.client_activity import ClientCommand
 
 _POLL_INTERVAL: Final = 0.5
 

@@ -11,9 +11,9 @@ from sora.administration.operations.connections import ask_all_workers, is_about
 from sora.administration.parameters import OneAccount
 from sora.core.errors import Temporary
 from sora.core.limits import DEBUG_TIME_MAX
+from sora.core.processes.client_activity import ClientCommand
 from sora.core.processes.process_requests import COMMAND_LINES, CommandLineFilter
 from sora.mail.address_directory import reload_account
-from sora.observe.command_log import ClientCommand
 from sora.rest.operation import OperationList, body, query
 from sora.rest.value_kinds import BOOLEAN, integer, text
 
