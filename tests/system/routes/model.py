@@ -62,6 +62,7 @@ class Verdict:
     redirects: list[str] = attrs.Factory(list)
     replies: bool = False
     changes_message: bool = False
+    """Whether the first copy, by which sora knows a message again, differs from what has arrived."""
 
 
 @attrs.define
@@ -143,7 +144,7 @@ class RouteModel:
         for rule in self._list_rules(account, route):
             is_kept &= rule.has_copy or rule.action in ("vacation", "duplicate", "addheader")
             verdict.replies |= rule.action == "vacation"
-            verdict.changes_message |= rule.action == "addheader"
+            verdict.changes_message |= rule.action == "addheader" and not verdict.folders
             match rule.action:
                 case "reject":
                     return None
