@@ -16,7 +16,7 @@ from sora.admin.command_audit import get_command_record
 from sora.admin.commands.accounts import warn_of_refused_domains
 from sora.admin.commands.forwards import read_all_forwards
 from sora.admin.invocation import REFUSED, Invocation, exit_refused, pass_invocation
-from sora.admin.migration.account_import import ACCOUNTS_AT_ONCE, ImportedDomains, PlannedAccounts
+from sora.admin.migration.account_import import ImportedDomains, PlannedAccounts
 from sora.admin.parameters import domain_callback
 from sora.admin.terminal import (
     TerminalProgress,
@@ -51,6 +51,8 @@ from sora.migration.addresses.plan import (
     get_domain,
 )
 
+_CALLS_AT_ONCE: Final = 2
+"""The entries of a domain wait for one lock, so further calls would only give it up and be repeated."""
 _BATCH_MIN: Final = 20
 """Fewer aliases of one account are added faster one by one."""
 _CREATED_KINDS: Final = {
@@ -138,7 +140,7 @@ class _MapImport:
         with TerminalProgress("entries", len(self._map.entries)) as progress:
             for entries in plan.iterate_rounds():
                 for batches in _batch_aliases(entries, plan_entry):
-                    await aio.run_for_each(batches, import_entries, concurrency=ACCOUNTS_AT_ONCE)
+                    await aio.run_for_each(batches, import_entries, concurrency=_CALLS_AT_ONCE)
         record = get_command_record()
         record.refusal, record.has_problems = None, any(one.kind.is_problem for one in plan.results)
         return sorted(await self._name_banned_targets(plan.results), key=lambda result: result.line)
